@@ -178,7 +178,8 @@ impl Brokers {
         if self.is_alone {
             return;
         }
-        let (name, resigning) = (name_of(&self.this), shutdown.child_token());
+        let name = name_of(&self.this);
+        let resigning = shutdown.child_token();
         let publish = |view: BrokerView| drop(self.view.send_replace(view.into()));
         let stand = async {
             self.election.campaign(&name, &resigning, |standings| publish(self.view_of(standings))).await;

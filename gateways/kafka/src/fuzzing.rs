@@ -8,7 +8,7 @@ use crate::codec::{DecodeError, RequestHeader};
 /// Decodes a request without its length, and returns whether it was accepted.
 ///
 /// # Panics
-/// When a request changes by being written and read.
+/// If a request changes when it is encoded and decoded again.
 #[must_use]
 pub fn request(data: &[u8]) -> bool {
     let recode = |frame: Bytes| -> Result<Bytes, DecodeError> {
@@ -23,10 +23,10 @@ pub fn request(data: &[u8]) -> bool {
     true
 }
 
-/// Opens a message set, or a record batch whatever its checksum is, and returns whether it was accepted.
+/// Decodes a message set, or a record batch regardless of its checksum, and returns whether it was accepted.
 ///
 /// # Panics
-/// When a batch that was accepted does not have the records that it claims.
+/// If a batch that was accepted does not have the records that it claims.
 #[must_use]
 pub fn batch(data: &[u8]) -> bool {
     const SMALL_BYTES: usize = 256;
@@ -35,7 +35,8 @@ pub fn batch(data: &[u8]) -> bool {
         from_message_set(data.clone(), crate::limits::MIB).or_else(|_| RecordBatch::split_from(&mut data));
     let Ok(batch) = batch else { return false };
     let _ = RecordBatch::accept(batch.bytes().clone());
-    let (summary, small) = (batch.summarize(), batch.summarize_within(SMALL_BYTES));
+    let summary = batch.summarize();
+    let small = batch.summarize_within(SMALL_BYTES);
     assert!(small.is_none_or(|small| small.is_ok() == summary.is_ok()), "a limit changed the verdict");
     let Ok(summary) = summary else { return false };
     if summary.opened_bytes <= crate::limits::MIB {

@@ -2,21 +2,22 @@
 //!
 //! | Folder | What belongs there |
 //! |---|---|
-//! | `codec/` | requests and responses as bytes; pure |
-//! | `connection/` | frames, logins, the order of responses, and which function answers a call |
-//! | `api/` | a file for each call or family of calls |
+//! | `codec/` | encoding and decoding of requests and responses, without I/O |
+//! | `connection/` | framing, authentication, the order of responses, and dispatch to the handlers |
+//! | `api/` | the request handlers, with a file for each API or family of APIs |
 //! | `health/` | which nodes have the replicas of a partition, and which of these are in sync |
-//! | `partitions/` | appending to partitions, and waiting at their ends |
-//! | `fetch_sessions/` | what consumers have asked for and were told, so that fetches name only changes |
-//! | `topics/` | which topics exist, with which partitions and settings |
+//! | `partitions/` | appending to partitions, and watching their end offsets |
+//! | `fetch_sessions/` | incremental fetch sessions (KIP-227) |
+//! | `topics/` | topic metadata: which topics exist, with their partitions and configs |
 //! | `coordinator/` | consumer groups, their offsets, and transactions |
-//! | `group_configs/` | settings of groups, with their defaults and bounds |
-//! | `share/` | share groups: their calls, and the locks of single records |
+//! | `group_configs/` | group configs, with their defaults and bounds |
+//! | `share/` | share groups: their request handlers, and the locks of individual records |
+//! | `acl/` | the translation between Kafka's ACLs and the cluster's access rules |
 //! | `objects/` | topics and groups for the console, the command line, `export` and `apply` |
 //!
-//! Partition `P` of the topic `NAME` is the topic `NAME~P` of Phalanx. Any gateway serves any partition. One
-//! gateway of the cluster coordinates all groups and transactions, and keeps them in a compacted topic.
-//! Record batches are in the crate `phalanx-kafka-records`.
+//! Partition `P` of the topic `NAME` is the Phalanx topic `NAME~P`, which this crate calls its *log*. Any
+//! gateway serves any partition. One gateway of the cluster coordinates all groups and transactions, and
+//! stores them in a compacted topic, the *journal*. Record batches are in the crate `phalanx-kafka-records`.
 #![deny(missing_docs)]
 
 mod acl;

@@ -62,7 +62,8 @@ impl Gateway for KafkaGateway {
             tracing::info!(host, port, listener = spec.key, "advertising this address to Kafka clients");
             // An external listener that is the only one is the main one.
             if listeners.is_empty() {
-                (settings.host, settings.port) = (host, port);
+                settings.host = host;
+                settings.port = port;
                 listeners.push((Network::Internal, listener.clients));
             } else {
                 settings.external = Some((host, port));

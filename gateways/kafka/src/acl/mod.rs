@@ -8,8 +8,11 @@ pub(crate) mod operations;
 use phalanx_client::AccessAction::{Browse, Manage, Observe, Receive, Send};
 use phalanx_client::{AccessAction, AccessNames, AccessRule};
 
-use crate::codec::messages::{Acl, AclFilter};
+use crate::codec::messages::{AclCreation, AclFilter};
 use crate::topics::check_name;
+
+/// One ACL, which Kafka calls an ACL binding. It has the same fields as an entry of `CreateAcls`.
+pub(crate) type Acl = AclCreation;
 
 /// Access rules name a consumer group like a queue whose name is this prefix plus the group id. The next
 /// prefix does the same for transactional ids.
@@ -111,7 +114,8 @@ impl ResourceKind {
     }
 
     fn names_of(&self, pattern: i8, name: &str) -> Result<Vec<AccessNames>, &'static str> {
-        let (is_topic, full) = (self.code == TOPIC.code, format!("{}{name}", self.prefix));
+        let is_topic = self.code == TOPIC.code;
+        let full = format!("{}{name}", self.prefix);
         match pattern {
             LITERAL if is_topic && name == WILDCARD => {
                 Ok(vec![AccessNames::Beginning(TOPIC_PREFIX.to_owned())])
@@ -135,11 +139,13 @@ pub(crate) fn to_rules(acl: &Acl, namespace: &str) -> Result<(String, Vec<Access
         return Err("access rules apply to all hosts: the host must be *");
     }
     let (actions, names) = match operations::of(acl) {
-        Some(operation) => (vec![operation.action], vec![operation.names_of(acl.pattern, &acl.name)]),
+        Some(operation) => {
+            (vec![operation.action], vec![operation.names_of(acl.resource_pattern_type, &acl.resource_name)])
+        }
         None => actions_and_names(acl)?,
     };
     let rule = |names| AccessRule {
-        deny: acl.permission == DENY,
+        deny: acl.permission_type == DENY,
         actions: actions.clone(),
         namespace: Some(namespace.to_owned()),
         names,
@@ -150,16 +156,18 @@ pub(crate) fn to_rules(acl: &Acl, namespace: &str) -> Result<(String, Vec<Access
 
 /// Whether older nodes would ignore the rules of this ACL.
 pub(crate) fn needs_level(acl: &Acl) -> bool {
-    operations::of(acl).is_some() || acl.kind == TOPIC.code && acl.name == WILDCARD
+    operations::of(acl).is_some() || acl.resource_type == TOPIC.code && acl.resource_name == WILDCARD
 }
 
 /// Rejects the malformed ACLs that Kafka rejects too.
 pub(crate) fn check_form(acl: &Acl) -> Result<(), &'static str> {
-    if acl.name.is_empty() || acl.kind == operations::CLUSTER && acl.name != operations::CLUSTER_NAME {
+    if acl.resource_name.is_empty()
+        || acl.resource_type == operations::CLUSTER && acl.resource_name != operations::CLUSTER_NAME
+    {
         Err("the name is not valid")
-    } else if ![LITERAL, PREFIXED].contains(&acl.pattern) {
+    } else if ![LITERAL, PREFIXED].contains(&acl.resource_pattern_type) {
         Err("the pattern must be literal or prefixed")
-    } else if ![ALLOW, DENY].contains(&acl.permission) {
+    } else if ![ALLOW, DENY].contains(&acl.permission_type) {
         Err("an ACL must allow or deny")
     } else if !acl.principal.contains(':') {
         Err("the principal must have a type, as in User:NAME")
@@ -169,18 +177,18 @@ pub(crate) fn check_form(acl: &Acl) -> Result<(), &'static str> {
 }
 
 fn actions_and_names(acl: &Acl) -> Result<(Vec<AccessAction>, Vec<AccessNames>), &'static str> {
-    if acl.kind == operations::CLUSTER {
+    if acl.resource_type == operations::CLUSTER {
         return Err(
             "the permission to administer the cluster also covers nodes and backups: use `phalanx access`",
         );
     }
     let kind = KINDS
         .iter()
-        .find(|kind| kind.code == acl.kind)
+        .find(|kind| kind.code == acl.resource_type)
         .ok_or("only topics, groups, transactional ids and the cluster have ACLs")?;
     let matching =
         kind.actions.iter().filter(|(_, operations)| acl.operation == ALL || *operations == [acl.operation]);
-    let actions: Vec<AccessAction> = if (acl.permission, acl.operation) == (DENY, ALL) {
+    let actions: Vec<AccessAction> = if (acl.permission_type, acl.operation) == (DENY, ALL) {
         ALL_ACTIONS.to_vec()
     } else {
         matching.map(|(action, _)| *action).collect()
@@ -188,7 +196,7 @@ fn actions_and_names(acl: &Acl) -> Result<(Vec<AccessAction>, Vec<AccessNames>),
     if actions.is_empty() {
         return Err(kind.advice);
     }
-    Ok((actions, kind.names_of(acl.pattern, &acl.name)?))
+    Ok((actions, kind.names_of(acl.resource_pattern_type, &acl.resource_name)?))
 }
 
 /// The ACLs that one rule of an access entry amounts to for Kafka clients.
@@ -198,13 +206,13 @@ pub(crate) fn from_rule(entry: &str, rule: &AccessRule, namespace: &str) -> Vec<
         return acls;
     }
     let acl = |kind, pattern, name: &str, operation| Acl {
-        kind,
-        name: name.to_owned(),
-        pattern,
+        resource_type: kind,
+        resource_name: name.to_owned(),
+        resource_pattern_type: pattern,
         principal: principal_of(entry),
         host: WILDCARD.to_owned(),
         operation,
-        permission: if rule.deny { DENY } else { ALLOW },
+        permission_type: if rule.deny { DENY } else { ALLOW },
     };
     for operation in operations::ALL.iter().filter(|operation| rule.actions.contains(&operation.action)) {
         let found = operation.pattern_of(&rule.names);
@@ -229,7 +237,7 @@ pub(crate) fn from_stored_names(entry: &str, rule: &AccessRule, namespace: &str)
     let mut acls = from_rule(entry, rule, namespace);
     let (AccessNames::Exactly(written) | AccessNames::Beginning(written)) = &rule.names;
     if rule.deny && matches!(rule.names, AccessNames::Exactly(_)) || written.starts_with(TOPIC_PREFIX) {
-        acls.retain(|acl| acl.kind != TOPIC.code);
+        acls.retain(|acl| acl.resource_type != TOPIC.code);
     }
     acls
 }
@@ -269,17 +277,17 @@ pub(crate) fn matches(filter: &AclFilter, acl: &Acl) -> bool {
     let is_number = |wanted: i8, actual: i8| wanted == ANY || wanted == actual;
     let is_text =
         |wanted: &Option<String>, actual: &str| wanted.as_ref().is_none_or(|wanted| wanted == actual);
-    let is_resource = match (filter.pattern, &filter.name) {
-        (MATCH, Some(name)) if acl.pattern == PREFIXED => name.starts_with(&acl.name),
-        (MATCH, name) => acl.name == WILDCARD || is_text(name, &acl.name),
-        (pattern, name) => is_number(pattern, acl.pattern) && is_text(name, &acl.name),
+    let is_resource = match (filter.pattern_type_filter, &filter.resource_name_filter) {
+        (MATCH, Some(name)) if acl.resource_pattern_type == PREFIXED => name.starts_with(&acl.resource_name),
+        (MATCH, name) => acl.resource_name == WILDCARD || is_text(name, &acl.resource_name),
+        (pattern, name) => is_number(pattern, acl.resource_pattern_type) && is_text(name, &acl.resource_name),
     };
     is_resource
-        && is_number(filter.kind, acl.kind)
+        && is_number(filter.resource_type_filter, acl.resource_type)
         && is_number(filter.operation, acl.operation)
-        && is_number(filter.permission, acl.permission)
-        && is_text(&filter.principal, &acl.principal)
-        && is_text(&filter.host, &acl.host)
+        && is_number(filter.permission_type, acl.permission_type)
+        && is_text(&filter.principal_filter, &acl.principal)
+        && is_text(&filter.host_filter, &acl.host)
 }
 
 fn entry_of(principal: &str) -> Option<String> {
@@ -308,8 +316,15 @@ mod tests {
 
     fn all_of_a_topic(permission: i8) -> (Acl, Vec<AccessRule>) {
         let [name, principal, host] = ["t", "User:a", WILDCARD].map(str::to_owned);
-        let acl =
-            Acl { kind: TOPIC.code, name, pattern: LITERAL, principal, host, operation: ALL, permission };
+        let acl = Acl {
+            resource_type: TOPIC.code,
+            resource_name: name,
+            resource_pattern_type: LITERAL,
+            principal,
+            host,
+            operation: ALL,
+            permission_type: permission,
+        };
         let (_, rules) = to_rules(&acl, "n").unwrap();
         (acl, rules)
     }
@@ -345,7 +360,7 @@ mod tests {
         let (_, rules) = all_of_a_topic(DENY);
         assert!(rules.iter().all(|rule| from_group_id("user:a", &rules, rule, "n").is_none()));
         let acl = from_group_id("user:a", &rules[1..], &rules[1], "n").unwrap();
-        assert_eq!((acl.kind, acl.name.as_str(), acl.operation), (GROUP.code, "t", READ));
+        assert_eq!((acl.resource_type, acl.resource_name.as_str(), acl.operation), (GROUP.code, "t", READ));
     }
 
     #[test]
@@ -369,7 +384,15 @@ mod tests {
                     ("User:a", ANY),
                 ] {
                     let [name, principal, host] = [name, principal, WILDCARD].map(str::to_owned);
-                    let acl = Acl { kind, name, pattern, principal, host, operation, permission };
+                    let acl = Acl {
+                        resource_type: kind,
+                        resource_name: name,
+                        resource_pattern_type: pattern,
+                        principal,
+                        host,
+                        operation,
+                        permission_type: permission,
+                    };
                     let Ok((entry, rules)) = to_rules(&acl, "n") else { continue };
                     accepted_count += 1;
                     for rule in &rules {

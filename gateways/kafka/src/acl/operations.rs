@@ -7,11 +7,10 @@ use phalanx_client::AccessAction::{Manage, Observe};
 use phalanx_client::{AccessAction, AccessNames};
 
 use super::{
-    ALTER, ALTER_CONFIGS, CREATE, DELETE, DESCRIBE, DESCRIBE_CONFIGS, GROUP, IDEMPOTENT_WRITE, LITERAL,
+    ALTER, ALTER_CONFIGS, Acl, CREATE, DELETE, DESCRIBE, DESCRIBE_CONFIGS, GROUP, IDEMPOTENT_WRITE, LITERAL,
     PREFIXED, TOPIC, WILDCARD,
 };
 use crate::codec::ErrorCode;
-use crate::codec::messages::Acl;
 
 /// The prefix of the synthetic names. It does not begin with `~`: an operator's rule for `~*` or `~kafka*` is
 /// meant for groups and reply queues, and would otherwise allow or deny creating and deleting every topic.
@@ -103,7 +102,7 @@ impl Operation {
 /// The operation of an ACL that needs a synthetic name. `None` if the ACL maps to an action on the resource
 /// itself, or to no rule at all.
 pub(crate) fn of(acl: &Acl) -> Option<&'static Operation> {
-    find(acl.kind, acl.operation)
+    find(acl.resource_type, acl.operation)
 }
 
 fn find(kind: i8, code: i8) -> Option<&'static Operation> {

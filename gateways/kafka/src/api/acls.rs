@@ -11,7 +11,7 @@ use phalanx_gateway::Resource;
 use crate::acl::operations::{
     self, ALTER_GROUP_CONFIGS, CLUSTER, CLUSTER_NAME, Operation, READ_GROUP_CONFIGS,
 };
-use crate::acl::{self, ALTER, DESCRIBE, GROUP, GROUP_PREFIX, TOPIC};
+use crate::acl::{self, ALTER, Acl, DESCRIBE, GROUP, GROUP_PREFIX, TOPIC};
 use crate::codec::ErrorCode;
 use crate::codec::messages::*;
 use crate::connection::Session;
@@ -26,37 +26,32 @@ const ATTEMPTS_MAX: usize = 32;
 const NOT_ASKED: i32 = i32::MIN;
 
 pub(crate) async fn describe(session: &Session, filter: AclFilter) -> DescribeAclsResponse {
-    let mut by_resource: BTreeMap<_, Vec<AclEntry>> = BTreeMap::new();
-    let (error, message) = Refusal::split(find(session, &filter).await.map(|acls| {
-        for Acl { kind, name, pattern, principal, host, operation, permission } in acls {
-            by_resource.entry((kind, name, pattern)).or_default().push(AclEntry {
-                principal,
-                host,
-                operation,
-                permission,
-            });
+    let mut by_resource: BTreeMap<_, Vec<AclDescription>> = BTreeMap::new();
+    let (error_code, error_message) = Refusal::split(find(session, &filter).await.map(|acls| {
+        for acl in acls {
+            let Acl { principal, host, operation, permission_type, .. } = acl;
+            let resource = (acl.resource_type, acl.resource_name, acl.resource_pattern_type);
+            let description = AclDescription { principal, host, operation, permission_type };
+            by_resource.entry(resource).or_default().push(description);
         }
     }));
-    let resources = by_resource.into_iter().map(|((kind, name, pattern), acls)| ResourceAcls {
-        kind,
-        name,
-        pattern,
-        acls,
+    let resources = by_resource.into_iter().map(|((resource_type, resource_name, pattern_type), acls)| {
+        DescribeAclsResource { resource_type, resource_name, pattern_type, acls }
     });
-    DescribeAclsResponse { error, message, resources: resources.collect(), ..Default::default() }
+    DescribeAclsResponse { error_code, error_message, resources: resources.collect(), ..Default::default() }
 }
 
 /// `CreateAcls`. An ACL that Kafka would reject fails individually, as in Kafka. The others are stored all or
 /// nothing: a grant without the denial that came with it would allow too much.
 pub(crate) async fn create(session: &Session, request: CreateAclsRequest) -> CreateAclsResponse {
     let admitted = entries(session).await.map(drop);
-    let stored = if admitted.is_ok() { create_all(session, &request.acls).await } else { Ok(()) };
+    let stored = if admitted.is_ok() { create_all(session, &request.creations).await } else { Ok(()) };
     let outcome = |acl| {
-        let (error, message) =
+        let (error_code, error_message) =
             Refusal::split(admitted.clone().and(acl::check_form(acl).map_err(invalid)).and(stored.clone()));
-        CreatedAcl { error, message }
+        AclCreationResult { error_code, error_message }
     };
-    CreateAclsResponse { throttle_ms: 0, results: request.acls.iter().map(outcome).collect() }
+    CreateAclsResponse { throttle_time_ms: 0, results: request.creations.iter().map(outcome).collect() }
 }
 
 async fn create_all(session: &Session, acls: &[Acl]) -> Result<(), Refusal> {
@@ -117,24 +112,27 @@ pub(crate) async fn delete(session: &Session, request: DeleteAclsRequest) -> Del
         let mut acls = Vec::new();
         let deleted = async {
             for acl in find(session, &filter).await? {
-                let (error, message) = Refusal::split(delete_one(session, &acl).await);
-                let Acl { kind, name, pattern, principal, host, operation, permission } = acl;
-                acls.push(DeletedAcl {
-                    error,
-                    message,
-                    kind,
-                    name,
-                    pattern,
-                    principal,
-                    host,
-                    operation,
-                    permission,
+                let (error_code, error_message) = Refusal::split(delete_one(session, &acl).await);
+                acls.push(DeleteAclsMatchingAcl {
+                    error_code,
+                    error_message,
+                    resource_type: acl.resource_type,
+                    resource_name: acl.resource_name,
+                    pattern_type: acl.resource_pattern_type,
+                    principal: acl.principal,
+                    host: acl.host,
+                    operation: acl.operation,
+                    permission_type: acl.permission_type,
                 });
             }
             Ok(())
         };
-        let (error, message) = Refusal::split(deleted.await);
-        response.results.push(DeletedAcls { error, message, acls });
+        let (error_code, error_message) = Refusal::split(deleted.await);
+        response.filter_results.push(DeleteAclsFilterResult {
+            error_code,
+            error_message,
+            matching_acls: acls,
+        });
     }
     response
 }
@@ -165,7 +163,8 @@ async fn delete_one(session: &Session, acl: &Acl) -> Result<(), Refusal> {
 }
 
 async fn find(session: &Session, filter: &AclFilter) -> Result<Vec<Acl>, Refusal> {
-    let (namespace, mut found) = (&session.gateway.settings.namespace, Vec::new());
+    let namespace = &session.gateway.settings.namespace;
+    let mut found = Vec::new();
     let all = entries(session).await?;
     let knows_client_names = session.gateway.level.has_reached(OPERATION_ACLS_LEVEL).await?;
     let acls_of = if knows_client_names { acl::from_rule } else { acl::from_stored_names };
@@ -175,7 +174,13 @@ async fn find(session: &Session, filter: &AclFilter) -> Result<Vec<Acl>, Refusal
         let of_groups = if knows_client_names { by_group_ids(session, &entry) } else { Vec::new() };
         found.extend(acls.chain(of_groups).filter(|acl| {
             acl::matches(filter, acl)
-                && seen.insert((acl.kind, acl.name.clone(), acl.pattern, acl.operation, acl.permission))
+                && seen.insert((
+                    acl.resource_type,
+                    acl.resource_name.clone(),
+                    acl.resource_pattern_type,
+                    acl.operation,
+                    acl.permission_type,
+                ))
         }));
     }
     Ok(found)
@@ -187,7 +192,7 @@ fn by_group_ids(session: &Session, entry: &Access) -> Vec<Acl> {
     let directory = session.gateway.callers.directory();
     let acl_of = |rule: &AccessRule| {
         let acl = acl::from_group_id(&entry.name, &entry.rules, rule, namespace)?;
-        let name = format!("{GROUP_PREFIX}{}", acl.name);
+        let name = format!("{GROUP_PREFIX}{}", acl.resource_name);
         let group = Resource::Name { namespace, name: &name };
         // An allow rule refers to the queue of that name, if there is one.
         (rule.deny || directory.allows(&entry.name, AccessAction::Receive, group, None)).then_some(acl)
@@ -223,7 +228,10 @@ async fn change(
 
 async fn entries(session: &Session) -> Result<Vec<Access>, Refusal> {
     if !session.gateway.callers.directory().is_proof_required() {
-        return Err(Refusal::new(ErrorCode::SecurityDisabled, "access.enabled is off, so ACLs would not be enforced"));
+        return Err(Refusal::new(
+            ErrorCode::SecurityDisabled,
+            "access.enabled is off, so ACLs would not be enforced",
+        ));
     }
     session.client.admin().access_list().await.map_err(refusal)
 }

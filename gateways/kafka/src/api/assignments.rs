@@ -6,7 +6,7 @@ use phalanx_gateway::LogLimit;
 
 use super::repeated;
 use crate::codec::ErrorCode;
-use crate::codec::messages::NewTopic;
+use crate::codec::messages::CreatableTopic;
 use crate::connection::Session;
 use crate::error::Refusal;
 
@@ -19,27 +19,27 @@ pub(super) async fn replication_factor(session: &Session) -> usize {
     session.gateway.health.current().await.replication_factor().unwrap_or(1)
 }
 
-pub(super) async fn check_new_topic(session: &Session, topic: &NewTopic) -> Result<(), Refusal> {
+pub(super) async fn check_new_topic(session: &Session, topic: &CreatableTopic) -> Result<(), Refusal> {
     if topic.assignments.is_empty() {
-        return match topic.replicas {
+        return match topic.replication_factor {
             -1 => Ok(()),
-            1.. => check_factor(session, topic.replicas as usize).await,
+            1.. => check_factor(session, topic.replication_factor as usize).await,
             _ => Err(Refusal::new(
                 ErrorCode::InvalidReplicationFactor,
                 "the replication factor must be positive or -1",
             )),
         };
     }
-    if topic.partitions != -1 || topic.replicas != -1 {
+    if topic.num_partitions != -1 || topic.replication_factor != -1 {
         let message = "with an assignment, the partition count and the replication factor must be -1";
         return Err(Refusal::new(ErrorCode::InvalidRequest, message));
     }
-    let mut indexes: Vec<i32> = topic.assignments.iter().map(|one| one.index).collect();
+    let mut indexes: Vec<i32> = topic.assignments.iter().map(|one| one.partition_index).collect();
     indexes.sort_unstable();
     if !indexes.into_iter().eq(0..topic.assignments.len() as i32) {
         return Err(invalid("the partitions must be numbered from 0 on, each once"));
     }
-    let lists: Vec<&[i32]> = topic.assignments.iter().map(|one| &one.brokers[..]).collect();
+    let lists: Vec<&[i32]> = topic.assignments.iter().map(|one| &one.broker_ids[..]).collect();
     check_lists(session, &topic.name, &lists).await
 }
 

@@ -31,22 +31,26 @@ pub(crate) async fn describe(session: &Session, request: DescribeClusterRequest)
             _ => ErrorCode::UnsupportedEndpointType,
         };
         let message = Some("there are only brokers: use bootstrap.servers".to_owned());
-        return DescribeClusterResponse { error, message, ..Default::default() };
+        return DescribeClusterResponse { error_code: error, error_message: message, ..Default::default() };
     }
     let settings = &session.gateway.settings;
     let layout = Layout::read(session, false).await;
     DescribeClusterResponse {
         cluster_id: settings.cluster_id.clone(),
-        controller: layout.view.coordinator.as_ref().map_or(settings.broker_id, |broker| broker.id),
-        brokers: brokers(&layout, request.with_fenced),
-        operations: cluster_operations(session, request.with_operations).await,
+        controller_id: layout.view.coordinator.as_ref().map_or(settings.broker_id, |broker| broker.id),
+        brokers: brokers(&layout, request.include_fenced_brokers),
+        cluster_authorized_operations: cluster_operations(
+            session,
+            request.include_cluster_authorized_operations,
+        )
+        .await,
         ..Default::default()
     }
 }
 
-fn brokers(Layout { view, health, .. }: &Layout, with_fenced: bool) -> Vec<DescribedBroker> {
-    let describe = |broker: &Broker, is_fenced| DescribedBroker {
-        id: broker.id,
+fn brokers(Layout { view, health, .. }: &Layout, with_fenced: bool) -> Vec<DescribeClusterBroker> {
+    let describe = |broker: &Broker, is_fenced| DescribeClusterBroker {
+        broker_id: broker.id,
         host: broker.host.clone(),
         port: broker.port.into(),
         rack: health.rack_of(broker.id),
@@ -58,9 +62,15 @@ fn brokers(Layout { view, health, .. }: &Layout, with_fenced: bool) -> Vec<Descr
         brokers.extend(members.map(|broker| describe(broker, true)));
         // The gateway has no address for a node that went down before the gateway started.
         for id in health.nodes.iter().filter(|node| !node.reachable).map(|node| node.node as i32) {
-            if brokers.iter().all(|broker| broker.id != id) {
+            if brokers.iter().all(|broker| broker.broker_id != id) {
                 let rack = health.rack_of(id);
-                brokers.push(DescribedBroker { id, host: String::new(), port: -1, rack, is_fenced: true });
+                brokers.push(DescribeClusterBroker {
+                    broker_id: id,
+                    host: String::new(),
+                    port: -1,
+                    rack,
+                    is_fenced: true,
+                });
             }
         }
     }
@@ -72,14 +82,20 @@ pub(crate) async fn describe_log_dirs(
     request: DescribeLogDirsRequest,
 ) -> DescribeLogDirsResponse {
     if let Err(refusal) = session.check_cluster_operation(&DESCRIBE_CLUSTER).await {
-        return DescribeLogDirsResponse { error: refusal.code, ..Default::default() };
+        return DescribeLogDirsResponse { error_code: refusal.code, ..Default::default() };
     }
-    let failed = |refusal: Refusal| LogDir { error: refusal.code, ..Default::default() };
+    let failed = |refusal: Refusal| DescribeLogDirsResult { error_code: refusal.code, ..Default::default() };
     let dir = log_dir(session, request.topics).await.unwrap_or_else(failed);
-    DescribeLogDirsResponse { dirs: vec![LogDir { path: LOG_DIR.to_owned(), ..dir }], ..Default::default() }
+    DescribeLogDirsResponse {
+        results: vec![DescribeLogDirsResult { log_dir: LOG_DIR.to_owned(), ..dir }],
+        ..Default::default()
+    }
 }
 
-async fn log_dir(session: &Session, wanted: Option<Vec<TopicPartitions>>) -> Result<LogDir, Refusal> {
+async fn log_dir(
+    session: &Session,
+    wanted: Option<Vec<TopicPartitions>>,
+) -> Result<DescribeLogDirsResult, Refusal> {
     let admin = &session.gateway.own.admin();
     let broker = session.gateway.settings.broker_id;
     let report = admin.report().await?;
@@ -88,7 +104,7 @@ async fn log_dir(session: &Session, wanted: Option<Vec<TopicPartitions>>) -> Res
     }
     let layout = &Layout::read(session, true).await;
     let resources = report.status.resources.unwrap_or_default();
-    let mut dir = LogDir {
+    let mut dir = DescribeLogDirsResult {
         total_bytes: resources.disk_bytes.map_or(UNKNOWN, |bytes| bytes as i64),
         usable_bytes: resources.disk_free_bytes.map_or(UNKNOWN, |bytes| bytes as i64),
         is_cordoned: layout.health.node(broker).is_some_and(|node| node.state.starts_with("drain")),
@@ -104,16 +120,19 @@ async fn log_dir(session: &Session, wanted: Option<Vec<TopicPartitions>>) -> Res
             // A replica knows its lag for the whole shard, but not for one partition.
             let lag = if shard.in_sync.contains(&broker) { 0 } else { UNKNOWN };
             match admin.topic_info(&topic.log_name(index)).await {
-                Ok(info) => {
-                    Some(Ok(PartitionSize { index, bytes: info.bytes as i64, lag, is_future: false }))
-                }
+                Ok(info) => Some(Ok(DescribeLogDirsPartition {
+                    partition_index: index,
+                    partition_size: info.bytes as i64,
+                    offset_lag: lag,
+                    is_future_key: false,
+                })),
                 Err(error) => (!error.is_queue_missing()).then_some(Err(error)),
             }
         };
         let sizes = in_order(indexes.iter().copied().map(read)).await;
         let partitions: Vec<_> = sizes.into_iter().flatten().collect::<Result<_, _>>()?;
         if !partitions.is_empty() {
-            dir.topics.push(TopicSizes { name: topic.name.clone(), partitions });
+            dir.topics.push(DescribeLogDirsTopic { name: topic.name.clone(), partitions });
         }
     }
     Ok(dir)
@@ -142,17 +161,20 @@ pub(crate) async fn alter_log_dirs(
     request: AlterReplicaLogDirsRequest,
 ) -> AlterReplicaLogDirsResponse {
     let mut response = AlterReplicaLogDirsResponse::default();
-    for WantedLogDir { path, topics } in request.dirs {
+    for AlterReplicaLogDir { path, topics } in request.dirs {
         let verdict = if path == LOG_DIR { ErrorCode::None } else { ErrorCode::LogDirNotFound };
         for TopicPartitions { name, partitions } in topics {
             let topic = session.topic(&name).await;
             let answer = |index| {
                 let allowed = session.log_of(&topic, index, AccessAction::Manage);
-                PartitionError { index, error: allowed.map_or_else(|refusal| refusal.code, |_| verdict) }
+                PartitionResult {
+                    partition_index: index,
+                    error_code: allowed.map_or_else(|refusal| refusal.code, |_| verdict),
+                }
             };
             response
-                .topics
-                .push(TopicErrors { name, partitions: partitions.into_iter().map(answer).collect() });
+                .results
+                .push(TopicResult { name, partitions: partitions.into_iter().map(answer).collect() });
         }
     }
     response

@@ -21,10 +21,11 @@ pub(crate) async fn list(
     session: &Session,
     request: ListConfigResourcesRequest,
 ) -> ListConfigResourcesResponse {
-    let kinds = if request.kinds.is_empty() { vec![TOPIC, BROKER, GROUP] } else { request.kinds };
+    let kinds =
+        if request.resource_types.is_empty() { vec![TOPIC, BROKER, GROUP] } else { request.resource_types };
     match resources(session, kinds.into_iter().collect()).await {
-        Ok(resources) => ListConfigResourcesResponse { resources, ..Default::default() },
-        Err(refusal) => ListConfigResourcesResponse { error: refusal.code, ..Default::default() },
+        Ok(resources) => ListConfigResourcesResponse { config_resources: resources, ..Default::default() },
+        Err(refusal) => ListConfigResourcesResponse { error_code: refusal.code, ..Default::default() },
     }
 }
 
@@ -47,7 +48,9 @@ async fn resources(session: &Session, kinds: BTreeSet<i8>) -> Result<Vec<ConfigR
             BROKER_LOGGER | CLIENT_METRICS => Vec::new(),
             _ => return Err(ErrorCode::UnsupportedVersion.into()),
         };
-        resources.extend(names.into_iter().map(|name| ConfigResource { name, kind }));
+        resources.extend(
+            names.into_iter().map(|name| ConfigResource { resource_name: name, resource_type: kind }),
+        );
     }
     Ok(resources)
 }

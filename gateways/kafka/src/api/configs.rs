@@ -35,10 +35,12 @@ const RESOURCES_MAX: usize = 10_000;
 pub(crate) async fn describe(session: &Session, request: DescribeConfigsRequest) -> DescribeConfigsResponse {
     let mut response = DescribeConfigsResponse::default();
     let factor = replication_factor(session).await;
-    for ConfigQuery { kind, name, keys } in request.resources {
+    for DescribeConfigsResource { resource_type: kind, resource_name: name, configuration_keys: keys } in
+        request.resources
+    {
         let mut configs = Vec::new();
         let outcome = match kind {
-            _ if response.resources.len() >= RESOURCES_MAX => {
+            _ if response.results.len() >= RESOURCES_MAX => {
                 Err(invalid("the request names too many resources"))
             }
             TOPIC => {
@@ -53,28 +55,37 @@ pub(crate) async fn describe(session: &Session, request: DescribeConfigsRequest)
                 }
                 allowed
             }
-            GROUP => {
-                group_configs::describe(session, &name, request.with_synonyms).await.map(|all| configs = all)
-            }
+            GROUP => group_configs::describe(session, &name, request.include_synonyms)
+                .await
+                .map(|all| configs = all),
             _ => Err(config_resources::decline(kind)),
         };
         if let Some(keys) = keys.filter(|keys| !keys.is_empty()) {
             configs.retain(|config| keys.contains(&config.name));
         }
-        if !request.with_synonyms {
+        if !request.include_synonyms {
             configs.iter_mut().for_each(|config| config.synonyms.clear());
         }
-        if !request.with_documentation {
+        if !request.include_documentation {
             configs.iter_mut().for_each(|config| config.documentation = None);
         }
-        let (error, message) = Refusal::split(outcome);
-        response.resources.push(DescribedResource { error, message, kind, name, configs });
+        let (error_code, error_message) = Refusal::split(outcome);
+        response.results.push(DescribeConfigsResult {
+            error_code,
+            error_message,
+            resource_type: kind,
+            resource_name: name,
+            configs,
+        });
     }
     response
 }
 
 /// Describes the configs of a topic. `factor` is the cluster's replication factor.
-pub(super) fn describe_topic(configs: &TopicConfigs, factor: usize) -> impl Iterator<Item = DescribedConfig> {
+pub(super) fn describe_topic(
+    configs: &TopicConfigs,
+    factor: usize,
+) -> impl Iterator<Item = DescribeConfigsResourceResult> {
     let shown =
         KNOWN.iter().filter(|(name, ..)| !name.starts_with("internal.") || configs.given(name).is_some());
     shown.map(move |&(name, default, value_type, effect)| {
@@ -87,23 +98,23 @@ pub(super) fn describe_topic(configs: &TopicConfigs, factor: usize) -> impl Iter
         let default = if name == IN_SYNC { (factor / 2 + 1).to_string() } else { default.to_owned() };
         let synonym = |(value, source): (Option<String>, i8)| {
             let name = if source == FROM_TOPIC { name.to_owned() } else { known::broker_name(name)? };
-            Some(ConfigSynonym { name, value: Some(value?), source })
+            Some(DescribeConfigsSynonym { name, value: Some(value?), source })
         };
         let layers = [(given.clone(), source), (Some(default.clone()), FROM_DEFAULT)];
-        DescribedConfig {
+        DescribeConfigsResourceResult {
             name: name.to_owned(),
             value: given.or(Some(default)),
             is_default: source != FROM_TOPIC,
-            source,
+            config_source: source,
             synonyms: layers.into_iter().filter_map(synonym).collect(),
             documentation: Some(effect.text("Kafka")),
-            value_type: value_type.code(),
+            config_type: value_type.code(),
             ..Default::default()
         }
     })
 }
 
-fn describe_broker(settings: &Settings, factor: usize) -> Vec<DescribedConfig> {
+fn describe_broker(settings: &Settings, factor: usize) -> Vec<DescribeConfigsResourceResult> {
     let mut listeners = format!("INTERNAL://{}:{}", settings.host, settings.port);
     listeners.extend(settings.external.iter().map(|(host, port)| format!(",EXTERNAL://{host}:{port}")));
     let values = [
@@ -133,24 +144,28 @@ fn describe_broker(settings: &Settings, factor: usize) -> Vec<DescribedConfig> {
         ("transaction.max.timeout.ms", settings.transaction_max_timeout_ms.to_string()),
         ("transactional.id.expiration.ms", settings.transactional_id_expiration_ms.to_string()),
     ];
-    let describe = |(name, value): (&str, String)| DescribedConfig {
+    let describe = |(name, value): (&str, String)| DescribeConfigsResourceResult {
         name: name.to_owned(),
-        value_type: type_of(name, &value).code(),
-        synonyms: vec![ConfigSynonym {
+        config_type: type_of(name, &value).code(),
+        synonyms: vec![DescribeConfigsSynonym {
             name: name.to_owned(),
             value: Some(value.clone()),
             source: FROM_BROKER,
         }],
         value: Some(value),
-        is_read_only: true,
-        source: FROM_BROKER,
+        read_only: true,
+        config_source: FROM_BROKER,
         ..Default::default()
     };
     let of_groups =
         settings.groups.by_kafka_name().into_iter().map(|(name, value)| (name, value.to_string()));
     let defaults = settings.with_defaults(TopicConfigs::default());
     let of_topics = describe_topic(&defaults, factor).filter_map(|config| {
-        Some(DescribedConfig { name: known::broker_name(&config.name)?, is_read_only: true, ..config })
+        Some(DescribeConfigsResourceResult {
+            name: known::broker_name(&config.name)?,
+            read_only: true,
+            ..config
+        })
     });
     values.into_iter().chain(of_groups).map(describe).chain(of_topics).collect()
 }
@@ -168,9 +183,11 @@ fn type_of(name: &str, value: &str) -> ValueType {
 
 pub(crate) async fn replace(session: &Session, request: AlterConfigsRequest) -> AlterConfigsResponse {
     let mut response = AlterConfigsResponse::default();
-    let only_validates = request.only_validates;
-    let twice = repeated(request.resources.iter().map(|resource| (resource.kind, resource.name.clone())));
-    for ReplacedConfigs { kind, name, configs } in request.resources {
+    let only_validates = request.validate_only;
+    let twice = repeated(
+        request.resources.iter().map(|resource| (resource.resource_type, resource.resource_name.clone())),
+    );
+    for AlterConfigsResource { resource_type: kind, resource_name: name, configs } in request.resources {
         let values = configs.iter().map(|config| (&config.name, config.value.is_some()));
         let outcome = match (check_form(twice.contains(&(kind, name.clone())), values), kind) {
             (Err(refusal), _) => Err(refusal),
@@ -183,13 +200,21 @@ pub(crate) async fn replace(session: &Session, request: AlterConfigsRequest) -> 
             (_, BROKER) => config_resources::alter_broker(session, &name, configs.is_empty()).await,
             _ => Err(config_resources::decline(kind)),
         };
-        let (error, message) = Refusal::split(outcome);
-        response.resources.push(AlteredResource { error, message, kind, name });
+        let (error_code, error_message) = Refusal::split(outcome);
+        response.responses.push(AlterConfigsResourceResponse {
+            error_code,
+            error_message,
+            resource_type: kind,
+            resource_name: name,
+        });
     }
     response
 }
 
-pub(crate) fn replaced(current: &TopicConfigs, values: &[ConfigValue]) -> Result<TopicConfigs, Refusal> {
+pub(crate) fn replaced(
+    current: &TopicConfigs,
+    values: &[CreatableTopicConfig],
+) -> Result<TopicConfigs, Refusal> {
     let mut configs = current.only(|name| values.iter().any(|config| config.name == name));
     values.iter().try_for_each(|config| configs.set(&config.name, config.value.as_deref()))?;
     configs.keep_dormant(current);
@@ -208,17 +233,22 @@ pub(crate) async fn change(
     request: IncrementalAlterConfigsRequest,
 ) -> AlterConfigsResponse {
     let mut response = AlterConfigsResponse::default();
-    let only_validates = request.only_validates;
-    let twice = repeated(request.resources.iter().map(|resource| (resource.kind, resource.name.clone())));
-    for ChangedConfigs { kind, name, configs: changes } in request.resources {
+    let only_validates = request.validate_only;
+    let twice = repeated(
+        request.resources.iter().map(|resource| (resource.resource_type, resource.resource_name.clone())),
+    );
+    for IncrementalAlterConfigsResource { resource_type: kind, resource_name: name, configs: changes } in
+        request.resources
+    {
         let edit = |current: &TopicConfigs| {
             let mut configs = current.clone();
             changes.iter().try_for_each(|change| apply(change, &mut configs))?;
             Ok(configs)
         };
-        let only_deletes = changes.iter().all(|change| change.operation == DELETE);
-        let values =
-            changes.iter().map(|change| (&change.name, change.value.is_some() || change.operation == DELETE));
+        let only_deletes = changes.iter().all(|change| change.config_operation == DELETE);
+        let values = changes
+            .iter()
+            .map(|change| (&change.name, change.value.is_some() || change.config_operation == DELETE));
         let outcome = match (check_form(twice.contains(&(kind, name.clone())), values), kind) {
             (Err(refusal), _) => Err(refusal),
             (_, TOPIC) => alter(session, &name, only_validates, edit).await,
@@ -226,8 +256,13 @@ pub(crate) async fn change(
             (_, BROKER) => config_resources::alter_broker(session, &name, only_deletes).await,
             _ => Err(config_resources::decline(kind)),
         };
-        let (error, message) = Refusal::split(outcome);
-        response.resources.push(AlteredResource { error, message, kind, name });
+        let (error_code, error_message) = Refusal::split(outcome);
+        response.responses.push(AlterConfigsResourceResponse {
+            error_code,
+            error_message,
+            resource_type: kind,
+            resource_name: name,
+        });
     }
     response
 }
@@ -249,17 +284,17 @@ fn check_form<'a>(
     }
 }
 
-fn apply(change: &ConfigChange, configs: &mut TopicConfigs) -> Result<(), Refusal> {
+fn apply(change: &AlterableConfig, configs: &mut TopicConfigs) -> Result<(), Refusal> {
     let value = change.value.as_deref();
     let is_list = known::find(&change.name)
         .is_some_and(|known| matches!(known.2, ValueType::List(_) | ValueType::Replicas));
-    match change.operation {
+    match change.config_operation {
         SET => configs.set(&change.name, value),
         DELETE => configs.set(&change.name, None),
         APPEND | SUBTRACT if is_list => {
             let given = split_list(value.unwrap_or_default());
             let mut words: Vec<&str> = split_list(configs.get(&change.name)).collect();
-            if change.operation == APPEND {
+            if change.config_operation == APPEND {
                 let mut present: BTreeSet<&str> = words.iter().copied().collect();
                 words.extend(given.filter(|word| present.insert(word)));
             } else {
@@ -296,9 +331,9 @@ async fn alter(
     session.gateway.topics.change(name, only_validates, replace).await
 }
 
-pub(super) fn configs_from(values: &[ConfigValue]) -> Result<TopicConfigs, Refusal> {
+pub(super) fn configs_from(values: &[CreatableTopicConfig]) -> Result<TopicConfigs, Refusal> {
     let mut configs = TopicConfigs::default();
-    for ConfigValue { name, value } in values {
+    for CreatableTopicConfig { name, value } in values {
         let missing = || Refusal::new(ErrorCode::InvalidConfig, format!("{name} needs a value"));
         configs.set(name, Some(value.as_deref().ok_or_else(missing)?))?;
     }

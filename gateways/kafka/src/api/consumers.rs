@@ -24,28 +24,28 @@ const KEY_OVERHEAD_BYTES: usize = 14;
 pub(crate) async fn heartbeat(
     session: &Session,
     header: &RequestHeader,
-    mut request: ConsumerHeartbeatRequest,
-) -> ConsumerHeartbeatResponse {
+    mut request: ConsumerGroupHeartbeatRequest,
+) -> ConsumerGroupHeartbeatResponse {
     // From version 1 on, members generate their own ids.
-    if header.version == 0 && request.epoch == JOIN_EPOCH && request.member.is_empty() {
-        request.member = format!("{:032x}", rand::random::<u128>());
+    if header.version == 0 && request.member_epoch == JOIN_EPOCH && request.member_id.is_empty() {
+        request.member_id = format!("{:032x}", rand::random::<u128>());
     }
     let answered = async {
         check(&request, &session.gateway.settings)?;
-        let coordinator = coordinator_for(session, &request.group).await?;
+        let coordinator = coordinator_for(session, &request.group_id).await?;
         let is_possible = session.gateway.level.has_reached(CONSUMER_PROTOCOL_LEVEL).await;
         if !is_possible.map_err(|_| ErrorCode::CoordinatorLoadInProgress)? {
             let message = "group.protocol=consumer needs feature level 9: run `phalanx cluster upgrade`";
             return Err(Refusal::new(ErrorCode::UnsupportedVersion, message));
         }
-        let timing = session.gateway.group_configs.get(&request.group).consumer;
+        let timing = session.gateway.group_configs.get(&request.group_id).consumer;
         // The two ids share one key, so each may take half of its length.
-        let key_bytes = request.group.len() + request.member.len() + KEY_OVERHEAD_BYTES;
+        let key_bytes = request.group_id.len() + request.member_id.len() + KEY_OVERHEAD_BYTES;
         session.check_id_bytes(key_bytes.div_ceil(2), ErrorCode::InvalidRequest).await?;
         // If the catalog does not respond in time, the member keeps its current topics.
         let deadline = Instant::now() + timing.heartbeat_interval / 2;
         let mut topics = None;
-        if request.epoch >= JOIN_EPOCH {
+        if request.member_epoch >= JOIN_EPOCH {
             let (names, pattern) = coordinator.subscription_after(&request);
             topics = timeout_at(deadline, resolve(session, &names, &pattern)).await.unwrap_or(Ok(None))?;
         }
@@ -62,9 +62,9 @@ pub(crate) async fn heartbeat(
         coordinator.flush().await?;
         outcome
     };
-    answered.await.unwrap_or_else(|Refusal { code, message }| ConsumerHeartbeatResponse {
-        error: code,
-        message,
+    answered.await.unwrap_or_else(|Refusal { code, message }| ConsumerGroupHeartbeatResponse {
+        error_code: code,
+        error_message: message,
         ..Default::default()
     })
 }
@@ -74,12 +74,12 @@ pub(crate) async fn heartbeat(
 async fn classic_topics(
     session: &Session,
     coordinator: &Coordinator,
-    request: &ConsumerHeartbeatRequest,
+    request: &ConsumerGroupHeartbeatRequest,
 ) -> Result<Option<TopicsByName>, Refusal> {
-    if request.epoch != JOIN_EPOCH {
+    if request.member_epoch != JOIN_EPOCH {
         return Ok(None);
     }
-    let Some(names) = coordinator.topics_to_upgrade(&request.group) else { return Ok(None) };
+    let Some(names) = coordinator.topics_to_upgrade(&request.group_id) else { return Ok(None) };
     if !can_mix(session).await? {
         let message = "both protocols in one group need feature level 10: run `phalanx cluster upgrade`";
         return Err(Refusal::new(ErrorCode::GroupIdNotFound, message));
@@ -88,17 +88,19 @@ async fn classic_topics(
     look_up(session, names, |_| true).await.map(Some)
 }
 
-fn check(request: &ConsumerHeartbeatRequest, settings: &Settings) -> Result<(), Refusal> {
+fn check(request: &ConsumerGroupHeartbeatRequest, settings: &Settings) -> Result<(), Refusal> {
     let invalid = |why: &str| Err(Refusal::new(ErrorCode::InvalidRequest, why));
-    if [&request.group, &request.member].into_iter().chain(&request.instance).any(String::is_empty) {
+    if [&request.group_id, &request.member_id].into_iter().chain(&request.instance_id).any(String::is_empty) {
         return invalid("the id of a group, a member or an instance cannot be empty");
     }
-    let is_whole =
-        request.rebalance_timeout_ms >= 0 && (request.topics.is_some() || request.pattern.is_some());
-    if request.epoch < PAUSE_EPOCH || request.epoch == JOIN_EPOCH && !is_whole {
+    let is_whole = request.rebalance_timeout_ms >= 0
+        && (request.subscribed_topic_names.is_some() || request.subscribed_topic_regex.is_some());
+    if request.member_epoch < PAUSE_EPOCH || request.member_epoch == JOIN_EPOCH && !is_whole {
         return invalid("a first heartbeat needs the epoch 0, a rebalance timeout and a subscription");
     }
-    if let Some(name) = request.assignor.as_ref().filter(|name| !settings.consumer_assignors.contains(name)) {
+    if let Some(name) =
+        request.server_assignor.as_ref().filter(|name| !settings.consumer_assignors.contains(name))
+    {
         let known = settings.consumer_assignors.join(", ");
         // This is Kafka's message. The name is truncated, since clients cannot decode a very long string.
         let message = format!("ServerAssignor {name:.255} is not supported. Supported assignors: {known}.");
@@ -109,12 +111,13 @@ fn check(request: &ConsumerHeartbeatRequest, settings: &Settings) -> Result<(), 
 
 pub(crate) async fn describe(
     session: &Session,
-    mut request: DescribeConsumersRequest,
-) -> DescribeConsumersResponse {
-    let (coordinator, mut seen) = (session.gateway.coordinator().await, BTreeSet::new());
-    request.groups.retain(|group| seen.insert(group.clone()));
-    let mut response = DescribeConsumersResponse::default();
-    for group in request.groups {
+    mut request: ConsumerGroupDescribeRequest,
+) -> ConsumerGroupDescribeResponse {
+    let coordinator = session.gateway.coordinator().await;
+    let mut seen = BTreeSet::new();
+    request.group_ids.retain(|group| seen.insert(group.clone()));
+    let mut response = ConsumerGroupDescribeResponse::default();
+    for group in request.group_ids {
         let described = async {
             session.check_group(AccessAction::Observe, &group, Some("kafka/group.describe"))?;
             if group.is_empty() {
@@ -124,23 +127,32 @@ pub(crate) async fn describe(
             check_sees_topics(session, &described).await.map(|()| described)
         };
         response.groups.push(match described.await {
-            Ok(described) => DescribedConsumers {
-                operations: group_operations(session, &group, request.with_operations),
-                group,
+            Ok(described) => DescribedConsumerGroup {
+                authorized_operations: group_operations(
+                    session,
+                    &group,
+                    request.include_authorized_operations,
+                ),
+                group_id: group,
                 ..described
             },
-            Err(Refusal { code, message }) => {
-                DescribedConsumers { group, error: code, message, ..Default::default() }
-            }
+            Err(Refusal { code, message }) => DescribedConsumerGroup {
+                group_id: group,
+                error_code: code,
+                error_message: message,
+                ..Default::default()
+            },
         });
     }
     response
 }
 
-async fn check_sees_topics(session: &Session, group: &DescribedConsumers) -> Result<(), Refusal> {
+async fn check_sees_topics(session: &Session, group: &DescribedConsumerGroup) -> Result<(), Refusal> {
     let mut names = BTreeSet::new();
     for member in &group.members {
-        names.extend(member.assignment.topics.iter().chain(&member.target.topics).map(|topic| &topic.name));
+        let topics =
+            member.assignment.topic_partitions.iter().chain(&member.target_assignment.topic_partitions);
+        names.extend(topics.map(|topic| &topic.topic_name));
     }
     for name in names {
         match session.topic(name).await.map_err(topic_error) {

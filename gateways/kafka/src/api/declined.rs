@@ -14,54 +14,77 @@ const BROKERS: &str = "each broker is a node of Phalanx: use `phalanx cluster re
 const VOTERS: &str = "Phalanx chooses its voters itself: add a node, or use `phalanx cluster drain`";
 
 pub(crate) fn describe_quotas() -> DeclinedListResponse {
-    DeclinedListResponse { error: UnsupportedVersion, message: Some(QUOTAS.to_owned()), ..Default::default() }
-}
-
-pub(crate) fn alter_quotas(request: AlterClientQuotasRequest) -> AlterClientQuotasResponse {
-    let decline = |QuotaChanges { entity, .. }| AlteredQuota {
-        error: UnsupportedVersion,
-        message: Some(QUOTAS.to_owned()),
-        entity,
-    };
-    AlterClientQuotasResponse { entries: request.entries.into_iter().map(decline).collect(), throttle_ms: 0 }
-}
-
-pub(crate) fn describe_scram_users() -> DeclinedListResponse {
     DeclinedListResponse {
-        error: UnsupportedVersion,
-        message: Some(SCRAM_USERS.to_owned()),
+        error_code: UnsupportedVersion,
+        error_message: Some(QUOTAS.to_owned()),
         ..Default::default()
     }
 }
 
-pub(crate) fn alter_scram_users(request: AlterScramUsersRequest) -> AlterScramUsersResponse {
+pub(crate) fn alter_quotas(request: AlterClientQuotasRequest) -> AlterClientQuotasResponse {
+    let decline = |AlterClientQuotasRequestEntry { entity, .. }| AlterClientQuotasResponseEntry {
+        error_code: UnsupportedVersion,
+        error_message: Some(QUOTAS.to_owned()),
+        entity,
+    };
+    AlterClientQuotasResponse {
+        entries: request.entries.into_iter().map(decline).collect(),
+        throttle_time_ms: 0,
+    }
+}
+
+pub(crate) fn describe_scram_users() -> DeclinedListResponse {
+    DeclinedListResponse {
+        error_code: UnsupportedVersion,
+        error_message: Some(SCRAM_USERS.to_owned()),
+        ..Default::default()
+    }
+}
+
+pub(crate) fn alter_scram_users(
+    request: AlterUserScramCredentialsRequest,
+) -> AlterUserScramCredentialsResponse {
     let mut users: BTreeSet<String> = request.deletions.into_iter().map(|user| user.name).collect();
     users.extend(request.upsertions.into_iter().map(|user| user.name));
-    let decline =
-        |name| NamedOutcome { name, error: UnsupportedVersion, message: Some(SCRAM_USERS.to_owned()) };
-    AlterScramUsersResponse { results: users.into_iter().map(decline).collect(), throttle_ms: 0 }
+    let decline = |name| NamedResult {
+        name,
+        error_code: UnsupportedVersion,
+        error_message: Some(SCRAM_USERS.to_owned()),
+    };
+    AlterUserScramCredentialsResponse {
+        results: users.into_iter().map(decline).collect(),
+        throttle_time_ms: 0,
+    }
 }
 
 /// Delegation token responses have no error message, so they carry the error code of a Kafka cluster that has
 /// tokens disabled.
 pub(crate) fn create_token() -> CreateDelegationTokenResponse {
-    CreateDelegationTokenResponse { error: DelegationTokenAuthDisabled, ..Default::default() }
+    CreateDelegationTokenResponse { error_code: DelegationTokenAuthDisabled, ..Default::default() }
 }
 
-pub(crate) fn change_token() -> TokenExpiryResponse {
-    TokenExpiryResponse { error: DelegationTokenAuthDisabled, ..Default::default() }
+pub(crate) fn change_token() -> RenewDelegationTokenResponse {
+    RenewDelegationTokenResponse { error_code: DelegationTokenAuthDisabled, ..Default::default() }
 }
 
 pub(crate) fn describe_tokens() -> DescribeDelegationTokenResponse {
-    DescribeDelegationTokenResponse { error: DelegationTokenAuthDisabled, ..Default::default() }
+    DescribeDelegationTokenResponse { error_code: DelegationTokenAuthDisabled, ..Default::default() }
 }
 
 /// Fails with `INVALID_REQUEST`, because `kafka-cluster` hides the message of `UNSUPPORTED_VERSION` and exits
 /// with success.
 pub(crate) fn unregister() -> DeclinedResponse {
-    DeclinedResponse { error: InvalidRequest, message: Some(BROKERS.to_owned()), throttle_ms: 0 }
+    DeclinedResponse {
+        error_code: InvalidRequest,
+        error_message: Some(BROKERS.to_owned()),
+        throttle_time_ms: 0,
+    }
 }
 
 pub(crate) fn change_voters() -> DeclinedResponse {
-    DeclinedResponse { error: UnsupportedVersion, message: Some(VOTERS.to_owned()), throttle_ms: 0 }
+    DeclinedResponse {
+        error_code: UnsupportedVersion,
+        error_message: Some(VOTERS.to_owned()),
+        throttle_time_ms: 0,
+    }
 }

@@ -15,7 +15,7 @@ use tokio::time::Instant;
 
 use super::transactions::tell_abortable;
 use crate::codec::ErrorCode;
-use crate::codec::messages::{ProduceResponse, ProduceTopic};
+use crate::codec::messages::{ProduceResponse, TopicProduceData};
 use crate::connection::Session;
 use crate::coordinator::TransactionTopicRow;
 use crate::coordinator::transactions::peers::{self, PeerQuestion};
@@ -50,7 +50,7 @@ pub(super) struct RequestTransaction {
     /// The logs of the partitions that the transaction may write to.
     pub(super) logs: HashSet<String>,
     cache: EnlistmentCache,
-    /// Set if `number` is from the cache.
+    /// The gateway through which to verify again after an error. Set only if `number` is from the cache.
     gateway_to_ask: Option<Arc<GatewayState>>,
 }
 
@@ -67,7 +67,11 @@ impl RequestTransaction {
     /// If any partition failed, drops the cache entry. If the entry was used, also asks the coordinator
     /// again, so that a fenced producer learns of it in this response.
     pub(super) async fn conclude(self, response: &mut ProduceResponse) {
-        if response.topics.iter().flat_map(|topic| &topic.partitions).all(|one| one.error == ErrorCode::None)
+        if response
+            .responses
+            .iter()
+            .flat_map(|topic| &topic.partition_responses)
+            .all(|one| one.error_code == ErrorCode::None)
         {
             return;
         }
@@ -78,10 +82,10 @@ impl RequestTransaction {
         if answer != Err(ErrorCode::InvalidProducerEpoch) {
             return;
         }
-        for partition in response.topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
-            if partition.error != ErrorCode::None {
-                partition.error = ErrorCode::InvalidProducerEpoch;
-                partition.message = Some(FENCED.to_owned());
+        for partition in response.responses.iter_mut().flat_map(|topic| &mut topic.partition_responses) {
+            if partition.error_code != ErrorCode::None {
+                partition.error_code = ErrorCode::InvalidProducerEpoch;
+                partition.error_message = Some(FENCED.to_owned());
             }
         }
     }
@@ -127,7 +131,7 @@ pub(super) async fn enlist(
     session: &Session,
     version: i16,
     id: &str,
-    produced: &[ProduceTopic],
+    produced: &[TopicProduceData],
 ) -> Result<RequestTransaction, Refusal> {
     session.check_transactional_id(id)?;
     // This version comes without `AddPartitionsToTxn`, and each transaction has its own epoch (KIP-890).
@@ -137,7 +141,7 @@ pub(super) async fn enlist(
     let mut first_stamp = None;
     let mut logs = HashSet::new();
     let mut topics = Vec::new();
-    for ProduceTopic { name, partitions } in produced {
+    for TopicProduceData { name, partition_data: partitions } in produced {
         let topic = session.topic(name).await;
         let mut row = TransactionTopicRow { name: name.clone(), ..Default::default() };
         for partition in partitions {

@@ -42,7 +42,7 @@ const FEATURES: [Feature; 4] = [
 pub(crate) async fn announce(gateway: &GatewayState, version: i16, response: &mut ApiVersionsResponse) {
     // Clients from before version 4 fail on a range that begins at 0 (KAFKA-17011).
     let readable = FEATURES.iter().filter(|feature| version >= 4 || feature.lowest > 0);
-    response.supported_features.extend(readable.map(|feature| SupportedFeature {
+    response.supported_features.extend(readable.map(|feature| SupportedFeatureKey {
         name: feature.name.to_owned(),
         min_version: feature.lowest,
         max_version: feature.highest,
@@ -63,27 +63,31 @@ pub(crate) async fn update(session: &Session, request: UpdateFeaturesRequest) ->
         }
         let current =
             finalized(session.gateway.health.feature_level().await.ok_or(ErrorCode::RequestTimedOut)?);
-        let is_current = |update: &FeatureUpdate| {
-            let feature = current.iter().find(|feature| feature.name == update.name);
-            feature.map_or(0, |feature| feature.max_version_level) == update.level
+        let is_current = |update: &FeatureUpdateKey| {
+            let feature = current.iter().find(|feature| feature.name == update.feature);
+            feature.map_or(0, |feature| feature.max_version_level) == update.max_version_level
         };
-        if request.updates.iter().all(is_current) {
+        if request.feature_updates.iter().all(is_current) {
             return Ok(());
         }
         let advice = "features follow the feature level of Phalanx, which `phalanx cluster upgrade` raises";
         Err(Refusal::new(ErrorCode::InvalidUpdateVersion, advice))
     };
-    let (error, message) = Refusal::split(checked.await);
-    let outcome = |FeatureUpdate { name, .. }| NamedOutcome { name, error, message: message.clone() };
-    let results = request.updates.into_iter().map(outcome).collect();
-    UpdateFeaturesResponse { throttle_ms: 0, error, message, results }
+    let (error_code, error_message) = Refusal::split(checked.await);
+    let outcome = |FeatureUpdateKey { feature: name, .. }| NamedResult {
+        name,
+        error_code,
+        error_message: error_message.clone(),
+    };
+    let results = request.feature_updates.into_iter().map(outcome).collect();
+    UpdateFeaturesResponse { throttle_time_ms: 0, error_code, error_message, results }
 }
 
 /// The finalized features at a feature level. As in Kafka, disabled features are omitted.
-fn finalized(level: u32) -> Vec<FinalizedFeature> {
+fn finalized(level: u32) -> Vec<FinalizedFeatureKey> {
     let finalize = |feature: &Feature| {
         let version = if level >= feature.level { feature.highest } else { feature.lowest };
-        FinalizedFeature {
+        FinalizedFeatureKey {
             name: feature.name.to_owned(),
             max_version_level: version,
             min_version_level: version,

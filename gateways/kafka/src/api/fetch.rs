@@ -69,9 +69,9 @@ struct Round {
     bytes: usize,
     /// Waiting would not help: there is an error, or there are more records than fit.
     is_final: bool,
-    /// Records were read that did not fit.
+    /// Whether records were read that did not fit into the response.
     is_full: bool,
-    /// See [`FetchMemory::refused_bytes`].
+    /// The memory that a dropped page would have needed: see [`FetchMemory::refused_bytes`].
     refused_bytes: usize,
     memory: Option<Reservation>,
 }
@@ -83,7 +83,7 @@ pub(crate) async fn fetch(
     request: FetchRequest,
 ) -> (FetchResponse, Option<Reservation>) {
     let outcome = fetch_in_session(session, version, request).await;
-    outcome.unwrap_or_else(|error| (FetchResponse { error, ..Default::default() }, None))
+    outcome.unwrap_or_else(|error| (FetchResponse { error_code: error, ..Default::default() }, None))
 }
 
 async fn fetch_in_session(
@@ -116,8 +116,8 @@ async fn fetch_partitions(
     ranks: Option<&[Vec<u64>]>,
 ) -> (FetchResponse, Option<Reservation>) {
     let mut deadline =
-        Instant::now() + Duration::from_millis(request.wait_ms.max(0) as u64).min(FETCH_WAIT_MAX);
-    let bytes_max = (request.bytes_max.max(1) as usize).min(FETCH_BYTES_MAX);
+        Instant::now() + Duration::from_millis(request.max_wait_ms.max(0) as u64).min(FETCH_WAIT_MAX);
+    let bytes_max = (request.max_bytes.max(1) as usize).min(FETCH_BYTES_MAX);
     let (mut response, mut readers, mut has_errors) =
         resolve(session, version, request.isolation_level == READ_COMMITTED, request.topics).await;
     if let Some(listing) = &mut session.listing {
@@ -133,7 +133,7 @@ async fn fetch_partitions(
     if session.take_departure()
         && let Some(reader) = readers.pop()
     {
-        reader.slot(&mut response).error = ErrorCode::NotLeaderOrFollower;
+        reader.slot(&mut response).error_code = ErrorCode::NotLeaderOrFollower;
         has_errors = true;
     }
     let mut needed_bytes = session.refused_bytes;
@@ -144,13 +144,13 @@ async fn fetch_partitions(
             continue;
         }
         // Java's consumer closes its session by a fetch without partitions, and waits for the response.
-        let is_enough = readers.is_empty() || round.bytes >= request.bytes_min.max(0) as usize;
+        let is_enough = readers.is_empty() || round.bytes >= request.min_bytes.max(0) as usize;
         if is_enough || round.is_final || has_errors || Instant::now() >= deadline {
             session.gateway.metrics.fetched_bytes.inc_by(round.bytes as u64);
             session.refused_bytes = round.refused_bytes;
             session.throttled_reads = throttled_reads(&readers);
             // A watched end offset is slightly stale. Only a client that is willing to wait cannot notice.
-            if round.bytes > 0 && request.wait_ms > 0 && request.bytes_min > 0 {
+            if round.bytes > 0 && request.max_wait_ms > 0 && request.min_bytes > 0 {
                 follow_idle(session, &readers);
             }
             let gaps = overtaken(&readers, &mut response);
@@ -160,7 +160,7 @@ async fn fetch_partitions(
         let _waiting = GaugeGuard::new(&session.gateway.metrics.waiting_fetches);
         drop(round.memory);
         if round.bytes > 0 {
-            let partitions = response.topics.iter_mut().flat_map(|topic| &mut topic.partitions);
+            let partitions = response.responses.iter_mut().flat_map(|topic| &mut topic.partitions);
             partitions.for_each(|partition| partition.records = ByteParts::default());
             sleep_until(deadline.min(Instant::now() + REREAD_PAUSE)).await;
         }
@@ -174,7 +174,7 @@ async fn fetch_partitions(
             _ = timeout_at(deadline, wait_for_records(session, &readers)) => continue,
         }
         for denied in readers.extract_if(.., |reader| !may_read(reader)) {
-            denied.slot(&mut response).error = ErrorCode::TopicAuthorizationFailed;
+            denied.slot(&mut response).error_code = ErrorCode::TopicAuthorizationFailed;
             has_errors = true;
         }
     }
@@ -198,7 +198,7 @@ fn throttled_reads(readers: &[Reader]) -> ThrottledReads {
 fn overtaken(readers: &[Reader], response: &mut FetchResponse) -> Vec<(String, i32)> {
     let behind =
         readers.iter().filter(|one| one.bounds.is_some_and(|bounds| one.offset < bounds.first_offset));
-    behind.map(|reader| (reader.topic.name.clone(), reader.slot(response).index)).collect()
+    behind.map(|reader| (reader.topic.name.clone(), reader.slot(response).partition_index)).collect()
 }
 
 /// Looks up and authorizes the requested partitions. Returns the response without records, the partitions to
@@ -209,22 +209,27 @@ async fn resolve(
     is_committed: bool,
     topics: Vec<FetchTopic>,
 ) -> (FetchResponse, Vec<Reader>, bool) {
-    let (mut response, mut readers, mut has_errors) = (FetchResponse::default(), Vec::new(), false);
-    let ids: Vec<Uuid> = topics.iter().filter(|_| version >= 13).map(|topic| topic.id).collect();
+    let mut response = FetchResponse::default();
+    let mut readers = Vec::new();
+    let mut has_errors = false;
+    let ids: Vec<Uuid> = topics.iter().filter(|_| version >= 13).map(|topic| topic.topic_id).collect();
     let mut by_id = session.topics_by_id(&ids).await.into_iter();
     let format = match version {
         0 | 1 => Some(MessageFormat::WithoutTime),
         2 | 3 => Some(MessageFormat::WithTime),
         _ => None,
     };
-    for FetchTopic { name, id, partitions: wanted } in topics {
+    for FetchTopic { topic: name, topic_id: id, partitions: wanted } in topics {
         let topic = match by_id.next() {
             Some(topic) => topic,
             None => session.topic(&name).await,
         };
         let mut partitions = Vec::new();
-        for FetchPartition { index, offset, bytes_max, .. } in wanted {
-            let position = (response.topics.len(), partitions.len());
+        for FetchPartition {
+            partition: index, fetch_offset: offset, partition_max_bytes: bytes_max, ..
+        } in wanted
+        {
+            let position = (response.responses.len(), partitions.len());
             let reader = session.led_log_of(&topic, index, AccessAction::Browse).and_then(|(topic, log)| {
                 let offset = u64::try_from(offset).map_err(|_| ErrorCode::OffsetOutOfRange)?;
                 if format.is_some() && !topic.configs.converts_down() {
@@ -244,9 +249,13 @@ async fn resolve(
             });
             has_errors |= reader.is_err();
             let (error, _) = Refusal::split(reader.map(|reader| readers.push(reader)));
-            partitions.push(FetchedPartition { index, error, ..Default::default() });
+            partitions.push(FetchPartitionData {
+                partition_index: index,
+                error_code: error,
+                ..Default::default()
+            });
         }
-        response.topics.push(FetchedTopic { name, id, partitions });
+        response.responses.push(FetchableTopicResponse { topic: name, topic_id: id, partitions });
     }
     (response, readers, has_errors)
 }
@@ -280,7 +289,9 @@ async fn read_all(
     let bytes_min = if converts { bytes_max + BATCH_BYTES_MAX } else { needed_bytes };
     let memory = FetchMemory::reserve(&session.gateway.response_memory, bytes_min, bytes_max).await;
     let bytes_max = bytes_max.min(memory.bytes());
-    let (mut round, mut end_reads, until) = (Round::default(), 0, Instant::now() + READ_WAIT_MAX);
+    let mut round = Round::default();
+    let mut end_reads = 0;
+    let until = Instant::now() + READ_WAIT_MAX;
     for wave in behind.chunks_mut(if converts { 1 } else { READS_MAX }) {
         if end_reads >= END_READS_MAX || Instant::now() >= until {
             // The remaining partitions get no records and high watermark -1, which clients treat as unknown.
@@ -294,7 +305,7 @@ async fn read_all(
             for (reader, bounds) in wave.iter_mut().zip(ends) {
                 match bounds {
                     Ok(bounds) => reader.report(bounds, response),
-                    Err(error) => reader.slot(response).error = error,
+                    Err(error) => reader.slot(response).error_code = error,
                 }
             }
             round.is_final = true;
@@ -456,7 +467,8 @@ impl Reader {
         let Page { records, aborted, bounds, has_more, is_throttled } = match page {
             Ok(page) => page,
             Err(error) => {
-                (self.slot(response).error, round.is_final) = (error, true);
+                self.slot(response).error_code = error;
+                round.is_final = true;
                 return;
             }
         };
@@ -466,21 +478,22 @@ impl Reader {
         if round.bytes == 0 || round.bytes + records.len() <= bytes_max {
             round.bytes += records.len();
             self.slot(response).records = records;
-            self.slot(response).aborted = aborted;
+            self.slot(response).aborted_transactions = aborted;
         } else {
-            (round.is_full, round.is_final) = (true, true);
+            round.is_full = true;
+            round.is_final = true;
         }
     }
 
     fn report(&mut self, bounds: LogBounds, response: &mut FetchResponse) {
         self.bounds = Some(bounds);
         let slot = self.slot(response);
-        slot.start_offset = bounds.first_offset as i64;
+        slot.log_start_offset = bounds.first_offset as i64;
         slot.high_watermark = bounds.end_offset as i64;
         slot.last_stable_offset = bounds.stable_offset as i64;
     }
 
-    fn slot<'a>(&self, response: &'a mut FetchResponse) -> &'a mut FetchedPartition {
-        &mut response.topics[self.position.0].partitions[self.position.1]
+    fn slot<'a>(&self, response: &'a mut FetchResponse) -> &'a mut FetchPartitionData {
+        &mut response.responses[self.position.0].partitions[self.position.1]
     }
 }

@@ -22,14 +22,15 @@ pub(crate) async fn describe(
         let described = session
             .check_group(AccessAction::Observe, &group, Some("kafka/group.describe"))
             .and_then(|()| Ok(coordinator.clone()?.describe(&group, version)));
-        let described = described.unwrap_or_else(|error| DescribedGroup { error, ..Default::default() });
+        let described =
+            described.unwrap_or_else(|error| DescribedGroup { error_code: error, ..Default::default() });
         DescribedGroup {
-            operations: group_operations(
+            authorized_operations: group_operations(
                 session,
                 &group,
-                request.with_operations && described.error == ErrorCode::None,
+                request.include_authorized_operations && described.error_code == ErrorCode::None,
             ),
-            group,
+            group_id: group,
             ..described
         }
     };
@@ -43,15 +44,15 @@ pub(crate) async fn list(session: &Session, request: ListGroupsRequest) -> ListG
     let mut groups = match session.gateway.coordinator().await {
         Ok(coordinator) => [coordinator.list(), coordinator.list_share_groups()].concat(),
         Err(ErrorCode::NotCoordinator) => Vec::new(),
-        Err(error) => return ListGroupsResponse { error, ..Default::default() },
+        Err(error) => return ListGroupsResponse { error_code: error, ..Default::default() },
     };
     let has = |wanted: &[String], word: &str| {
         wanted.is_empty() || wanted.iter().any(|one| one.trim().eq_ignore_ascii_case(word))
     };
     groups.retain(|listed| {
-        has(&request.states, &listed.state)
-            && has(&request.kinds, &listed.kind)
-            && session.check_group(AccessAction::Observe, &listed.group, None).is_ok()
+        has(&request.states_filter, &listed.group_state)
+            && has(&request.types_filter, &listed.group_type)
+            && session.check_group(AccessAction::Observe, &listed.group_id, None).is_ok()
     });
     ListGroupsResponse { groups, ..Default::default() }
 }
@@ -59,7 +60,7 @@ pub(crate) async fn list(session: &Session, request: ListGroupsRequest) -> ListG
 pub(crate) async fn delete(session: &Session, request: DeleteGroupsRequest) -> DeleteGroupsResponse {
     let mut response = DeleteGroupsResponse::default();
     let mut seen = BTreeSet::new();
-    for name in request.groups.into_iter().filter(|group| seen.insert(group.clone())) {
+    for name in request.groups_names.into_iter().filter(|group| seen.insert(group.clone())) {
         let deleted = async {
             session.check_group(AccessAction::Manage, &name, Some("kafka/DeleteGroups"))?;
             let coordinator = session.gateway.coordinator().await?;
@@ -69,7 +70,11 @@ pub(crate) async fn delete(session: &Session, request: DeleteGroupsRequest) -> D
             coordinator.delete_group(&name)?;
             coordinator.flush().await
         };
-        response.groups.push(NamedError { error: code_of(deleted.await), name, message: None });
+        response.results.push(DeletableGroupResult {
+            error_code: code_of(deleted.await),
+            group_id: name,
+            error_message: None,
+        });
     }
     response
 }

@@ -24,7 +24,7 @@ pub(super) async fn describe(
     session: &Session,
     group: &str,
     with_synonyms: bool,
-) -> Result<Vec<DescribedConfig>, Refusal> {
+) -> Result<Vec<DescribeConfigsResourceResult>, Refusal> {
     session.check_group_operation(&READ_GROUP_CONFIGS, group, None).await?;
     check_named(group)?;
     let configs = &session.gateway.group_configs;
@@ -37,19 +37,19 @@ pub(super) async fn describe(
             (known.broker_name(), configured, FROM_BROKER),
             (known.broker_name(), Some(&built_in.default), FROM_DEFAULT),
         ];
-        let synonyms: Vec<ConfigSynonym> = layers
+        let synonyms: Vec<DescribeConfigsSynonym> = layers
             .into_iter()
             .filter_map(|(name, value, source)| {
-                Some(ConfigSynonym { name, value: Some(value?.clone()), source })
+                Some(DescribeConfigsSynonym { name, value: Some(value?.clone()), source })
             })
             .collect();
-        (own.is_some() || !known.is_internal).then(|| DescribedConfig {
+        (own.is_some() || !known.is_internal).then(|| DescribeConfigsResourceResult {
             name: known.name.to_owned(),
             value: Some(own.unwrap_or(&known.default).clone()),
             is_default: own.is_none(),
-            source: synonyms.first().map_or(FROM_DEFAULT, |first| first.source),
+            config_source: synonyms.first().map_or(FROM_DEFAULT, |first| first.source),
             synonyms: if with_synonyms { synonyms } else { Vec::new() },
-            value_type: known.value_type.code(),
+            config_type: known.value_type.code(),
             ..Default::default()
         })
     };
@@ -59,11 +59,11 @@ pub(super) async fn describe(
 pub(super) async fn replace(
     session: &Session,
     group: &str,
-    values: Vec<ConfigValue>,
+    values: Vec<CreatableTopicConfig>,
     only_validates: bool,
 ) -> Result<(), Refusal> {
-    let set = |ConfigValue { name, value }| ConfigChange { name, operation: SET, value };
-    let changes: Vec<ConfigChange> = values.into_iter().map(set).collect();
+    let set = |CreatableTopicConfig { name, value }| AlterableConfig { name, config_operation: SET, value };
+    let changes: Vec<AlterableConfig> = values.into_iter().map(set).collect();
     let edit = |given: &mut GivenConfigs| {
         given.clear();
         apply(&changes, given)
@@ -74,7 +74,7 @@ pub(super) async fn replace(
 pub(super) async fn change(
     session: &Session,
     group: &str,
-    changes: &[ConfigChange],
+    changes: &[AlterableConfig],
     only_validates: bool,
 ) -> Result<(), Refusal> {
     alter(session, group, only_validates, |given| apply(changes, given)).await
@@ -94,8 +94,8 @@ async fn alter(
     session.gateway.group_configs.change(name, only_validates, edit).await
 }
 
-fn apply(changes: &[ConfigChange], given: &mut GivenConfigs) -> Result<(), Refusal> {
-    for ConfigChange { name, operation, value } in changes {
+fn apply(changes: &[AlterableConfig], given: &mut GivenConfigs) -> Result<(), Refusal> {
+    for AlterableConfig { name, config_operation: operation, value } in changes {
         match (*operation, value) {
             (DELETE, _) => given.remove(name),
             (SET, Some(value)) => given.insert(name.clone(), value.clone()),

@@ -39,7 +39,8 @@ pub(crate) async fn join(
     memory: Option<Arc<Reservation>>,
     request: JoinGroupRequest,
 ) -> JoinGroupResponse {
-    let (group, member) = (request.group.clone(), request.member.clone());
+    let group = request.group_id.clone();
+    let member = request.member_id.clone();
     let joined = async {
         let coordinator = coordinator_for_member(session, &group).await?;
         // The reason is meant for the broker's log (KIP-800).
@@ -61,11 +62,14 @@ pub(crate) async fn join(
         drop(memory);
         session.while_member(&group, coordinator.when_stored(held)).await
     };
-    let mut response =
-        joined.await.unwrap_or_else(|error| JoinGroupResponse { error, member, ..Default::default() });
+    let mut response = joined.await.unwrap_or_else(|error| JoinGroupResponse {
+        error_code: error,
+        member_id: member,
+        ..Default::default()
+    });
     // Only from version 7 on may the protocol be null.
     if header.version < 7 {
-        response.protocol.get_or_insert_default();
+        response.protocol_name.get_or_insert_default();
     }
     response
 }
@@ -75,8 +79,15 @@ pub(crate) async fn sync(
     memory: Option<Arc<Reservation>>,
     request: SyncGroupRequest,
 ) -> SyncGroupResponse {
-    let SyncGroupRequest { group, generation, member, instance, protocol_type, protocol, assignments } =
-        request;
+    let SyncGroupRequest {
+        group_id: group,
+        generation_id: generation,
+        member_id: member,
+        group_instance_id: instance,
+        protocol_type,
+        protocol_name: protocol,
+        assignments,
+    } = request;
     let synced = async {
         let coordinator = coordinator_for_member(session, &group).await?;
         let claim = MemberClaim { member: &member, instance: instance.as_deref(), generation };
@@ -86,11 +97,16 @@ pub(crate) async fn sync(
         drop(memory);
         session.while_member(&group, coordinator.when_stored(held)).await
     };
-    synced.await.unwrap_or_else(|error| SyncGroupResponse { error, ..Default::default() })
+    synced.await.unwrap_or_else(|error| SyncGroupResponse { error_code: error, ..Default::default() })
 }
 
 pub(crate) async fn heartbeat(session: &Session, request: HeartbeatRequest) -> HeartbeatResponse {
-    let HeartbeatRequest { group, generation, member, instance } = request;
+    let HeartbeatRequest {
+        group_id: group,
+        generation_id: generation,
+        member_id: member,
+        group_instance_id: instance,
+    } = request;
     let claim = MemberClaim { member: &member, instance: instance.as_deref(), generation };
     let heard = async {
         let coordinator = coordinator_for_member(session, &group).await?;
@@ -103,26 +119,26 @@ pub(crate) async fn heartbeat(session: &Session, request: HeartbeatRequest) -> H
         }
         coordinator.heartbeat(&group, claim, topics)
     };
-    HeartbeatResponse { error: code_of(heard.await), ..Default::default() }
+    HeartbeatResponse { error_code: code_of(heard.await), ..Default::default() }
 }
 
 pub(crate) async fn leave(session: &Session, version: i16, request: LeaveGroupRequest) -> LeaveGroupResponse {
-    let LeaveGroupRequest { group, member, mut members } = request;
+    let LeaveGroupRequest { group_id: group, member_id: member, mut members } = request;
     if version < 3 {
-        members.push(LeavingMember { member, ..Default::default() });
+        members.push(MemberIdentity { member_id: member, ..Default::default() });
     }
     let left = async {
         let coordinator = coordinator_for_member(session, &group).await?;
-        let leave = |LeavingMember { member, instance, reason }| {
+        let leave = |MemberIdentity { member_id: member, group_instance_id: instance, reason }| {
             tracing::debug!(group, member, instance, reason, "a member leaves its group");
             let left = coordinator
                 .with_members(&group, |group| group.leave(&member, instance.as_deref(), Instant::now()));
-            LeftMember { member, instance, error: code_of(left) }
+            MemberResponse { member_id: member, group_instance_id: instance, error_code: code_of(left) }
         };
-        let members: Vec<LeftMember> = members.into_iter().map(leave).collect();
+        let members: Vec<MemberResponse> = members.into_iter().map(leave).collect();
         coordinator.flush().await?;
-        let error = members.first().filter(|_| version < 3).map_or(ErrorCode::None, |only| only.error);
-        Ok(LeaveGroupResponse { error, members, ..Default::default() })
+        let error = members.first().filter(|_| version < 3).map_or(ErrorCode::None, |only| only.error_code);
+        Ok(LeaveGroupResponse { error_code: error, members, ..Default::default() })
     };
-    left.await.unwrap_or_else(|error| LeaveGroupResponse { error, ..Default::default() })
+    left.await.unwrap_or_else(|error| LeaveGroupResponse { error_code: error, ..Default::default() })
 }

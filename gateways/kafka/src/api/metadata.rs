@@ -25,12 +25,12 @@ pub(crate) async fn metadata(
 ) -> Option<MetadataResponse> {
     let gateway = &session.gateway;
     let found = match request.topics.filter(|names| version > 0 || !names.is_empty()) {
-        Some(wanted) => find_all(session, wanted, request.allows_creation).await,
+        Some(wanted) => find_all(session, wanted, request.allow_auto_topic_creation).await,
         None => {
             let mut visible = Vec::new();
             for topic in gateway.topics.list().await.ok()? {
                 if session.may_describe(&topic).await {
-                    visible.push((TopicName::default(), Ok(topic)));
+                    visible.push((MetadataRequestTopic::default(), Ok(topic)));
                 }
             }
             visible
@@ -42,12 +42,17 @@ pub(crate) async fn metadata(
         return None;
     }
     let mut topics = Vec::with_capacity(found.len());
-    for (TopicName { name, id }, topic) in found {
+    for (MetadataRequestTopic { name, topic_id: id }, topic) in found {
         topics.push(match topic {
-            Ok(topic) => TopicMetadata {
+            Ok(topic) => MetadataResponseTopic {
                 name: Some(topic.name.clone()),
-                id: topic.uuid,
-                operations: topic_operations(session, &topic, request.with_topic_operations).await,
+                topic_id: topic.uuid,
+                topic_authorized_operations: topic_operations(
+                    session,
+                    &topic,
+                    request.include_topic_authorized_operations,
+                )
+                .await,
                 partitions: (0..topic.partitions)
                     .map(|index| partition(&layout, version, &topic, index))
                     .collect(),
@@ -55,12 +60,17 @@ pub(crate) async fn metadata(
             },
             Err(error) => {
                 let is_by_id = version >= 12 && name.is_empty() && id != 0;
-                TopicMetadata { name: (!is_by_id).then_some(name), id, error, ..Default::default() }
+                MetadataResponseTopic {
+                    name: (!is_by_id).then_some(name),
+                    topic_id: id,
+                    error_code: error,
+                    ..Default::default()
+                }
             }
         });
     }
-    let brokers = view.listed().map(|broker| BrokerMetadata {
-        id: broker.id,
+    let brokers = view.listed().map(|broker| MetadataResponseBroker {
+        node_id: broker.id,
         host: broker.host.clone(),
         port: broker.port.into(),
         rack: layout.health.rack_of(broker.id),
@@ -68,8 +78,12 @@ pub(crate) async fn metadata(
     Some(MetadataResponse {
         brokers: brokers.collect(),
         cluster_id: Some(gateway.settings.cluster_id.clone()),
-        controller: view.coordinator.as_ref().map_or(gateway.settings.broker_id, |broker| broker.id),
-        cluster_operations: cluster_operations(session, request.with_cluster_operations).await,
+        controller_id: view.coordinator.as_ref().map_or(gateway.settings.broker_id, |broker| broker.id),
+        cluster_authorized_operations: cluster_operations(
+            session,
+            request.include_cluster_authorized_operations,
+        )
+        .await,
         topics,
         ..Default::default()
     })
@@ -77,15 +91,16 @@ pub(crate) async fn metadata(
 
 async fn find_all(
     session: &Session,
-    mut wanted: Vec<TopicName>,
+    mut wanted: Vec<MetadataRequestTopic>,
     may_create: bool,
-) -> Vec<(TopicName, Result<Arc<KafkaTopic>, ErrorCode>)> {
+) -> Vec<(MetadataRequestTopic, Result<Arc<KafkaTopic>, ErrorCode>)> {
     let mut seen = BTreeSet::new();
-    wanted
-        .retain(|topic| seen.insert((topic.name.clone(), if topic.name.is_empty() { topic.id } else { 0 })));
+    wanted.retain(|topic| {
+        seen.insert((topic.name.clone(), if topic.name.is_empty() { topic.topic_id } else { 0 }))
+    });
     let (by_id, by_name): (Vec<_>, Vec<_>) =
-        wanted.into_iter().partition(|topic| topic.name.is_empty() && topic.id != 0);
-    let ids: Vec<Uuid> = by_id.iter().map(|topic| topic.id).collect();
+        wanted.into_iter().partition(|topic| topic.name.is_empty() && topic.topic_id != 0);
+    let ids: Vec<Uuid> = by_id.iter().map(|topic| topic.topic_id).collect();
     let mut found =
         in_order(by_name.iter().map(|topic| find_or_create(session, &topic.name, may_create))).await;
     found.extend(session.topics_by_id(&ids).await.into_iter().map(if_ready));
@@ -97,7 +112,8 @@ async fn find_or_create(
     name: &str,
     may_create: bool,
 ) -> Result<Arc<KafkaTopic>, ErrorCode> {
-    let (topics, settings) = (&session.gateway.topics, &session.gateway.settings);
+    let topics = &session.gateway.topics;
+    let settings = &session.gateway.settings;
     let mut found = session.if_describable(name, topics.read_settled(name).await).await;
     let is_missing = found.as_ref().is_err_and(|refusal| refusal.code == ErrorCode::UnknownTopicOrPartition);
     if is_missing && may_create && settings.creates_topics && !is_reserved(name) {
@@ -107,7 +123,8 @@ async fn find_or_create(
 }
 
 async fn create(session: &Session, name: &str) -> Result<Arc<KafkaTopic>, Refusal> {
-    let (topics, settings) = (&session.gateway.topics, &session.gateway.settings);
+    let topics = &session.gateway.topics;
+    let settings = &session.gateway.settings;
     let logs = partition_names(name, settings.partitions);
     // Clients request a missing topic repeatedly, so only an actual creation is audited.
     session.check_operation(&operations::CREATE_TOPIC, name, &logs, None).await?;
@@ -129,14 +146,14 @@ fn if_ready(found: Result<Arc<KafkaTopic>, Refusal>) -> Result<Arc<KafkaTopic>, 
     }
 }
 
-fn partition(layout: &Layout, version: i16, topic: &KafkaTopic, index: i32) -> PartitionMetadata {
+fn partition(layout: &Layout, version: i16, topic: &KafkaTopic, index: i32) -> MetadataResponsePartition {
     let mut partition = layout.partition(topic, index);
     // Clients of version 0 look up each replica among the brokers.
     if version == 0 {
-        partition.replicas.retain(|id| layout.view.lists(*id));
-        partition.in_sync_replicas.retain(|id| layout.view.lists(*id));
-        if partition.error == ErrorCode::None && !partition.offline_replicas.is_empty() {
-            partition.error = ErrorCode::ReplicaNotAvailable;
+        partition.replica_nodes.retain(|id| layout.view.lists(*id));
+        partition.isr_nodes.retain(|id| layout.view.lists(*id));
+        if partition.error_code == ErrorCode::None && !partition.offline_replicas.is_empty() {
+            partition.error_code = ErrorCode::ReplicaNotAvailable;
         }
     }
     partition
@@ -169,20 +186,21 @@ pub(crate) async fn find_coordinator(
             _ => Err(ErrorCode::InvalidRequest),
         };
         match allowed.and_then(|()| view.coordinator.clone().ok_or(ErrorCode::CoordinatorNotAvailable)) {
-            Ok(broker) => FoundCoordinator {
+            Ok(broker) => FindCoordinatorResponseCoordinator {
                 key,
-                id: broker.id,
+                node_id: broker.id,
                 host: broker.host,
                 port: broker.port.into(),
                 ..Default::default()
             },
-            Err(error) => FoundCoordinator { key, error, ..Default::default() },
+            Err(error) => FindCoordinatorResponseCoordinator { key, error_code: error, ..Default::default() },
         }
     };
     if version >= 4 {
-        let coordinators = request.keys.into_iter().map(find).collect();
+        let coordinators = request.coordinator_keys.into_iter().map(find).collect();
         return FindCoordinatorResponse { coordinators, ..Default::default() };
     }
-    let FoundCoordinator { id, host, port, error, .. } = find(request.key);
-    FindCoordinatorResponse { error, id, host, port, ..Default::default() }
+    let FindCoordinatorResponseCoordinator { node_id: id, host, port, error_code: error, .. } =
+        find(request.key);
+    FindCoordinatorResponse { error_code: error, node_id: id, host, port, ..Default::default() }
 }

@@ -26,10 +26,17 @@ pub(crate) async fn commit(
     version: i16,
     request: OffsetCommitRequest,
 ) -> OffsetCommitResponse {
-    let OffsetCommitRequest { group, generation, member, instance, retention_ms, topics, topics_by_id } =
-        request;
+    let OffsetCommitRequest {
+        group_id: group,
+        generation_id_or_member_epoch: generation,
+        member_id: member,
+        group_instance_id: instance,
+        retention_time_ms: retention_ms,
+        topics,
+        topics_by_id,
+    } = request;
     let retention_ms = u64::try_from(retention_ms).ok();
-    let ids: Vec<Uuid> = topics_by_id.iter().map(|topic| topic.id).collect();
+    let ids: Vec<Uuid> = topics_by_id.iter().map(|topic| topic.topic_id).collect();
     let (rows, mut topics) = if version < 10 {
         check_offsets(session, &group, topics, retention_ms).await
     } else {
@@ -52,8 +59,10 @@ pub(crate) async fn commit(
         session.gateway.brokers.await_late_win().await;
     }
     set_error(&mut topics, outcome);
-    let with_id =
-        |(id, topic): (Uuid, &TopicErrors)| TopicErrorsById { id, partitions: topic.partitions.clone() };
+    let with_id = |(id, topic): (Uuid, &TopicResult)| OffsetCommitResponseTopicById {
+        topic_id: id,
+        partitions: topic.partitions.clone(),
+    };
     OffsetCommitResponse {
         topics_by_id: ids.into_iter().zip(&topics).map(with_id).collect(),
         topics,
@@ -65,9 +74,9 @@ pub(crate) async fn commit(
 pub(super) async fn check_offsets(
     session: &Session,
     group: &str,
-    topics: Vec<CommitTopic>,
+    topics: Vec<OffsetCommitRequestTopic>,
     retention_ms: Option<u64>,
-) -> (Vec<OffsetRow>, Vec<TopicErrors>) {
+) -> (Vec<OffsetRow>, Vec<TopicResult>) {
     let mut found = Vec::new();
     for topic in &topics {
         found.push(session.topic(&topic.name).await);
@@ -79,12 +88,12 @@ pub(super) async fn check_offsets(
 pub(super) async fn check_offsets_by_id(
     session: &Session,
     group: &str,
-    topics: Vec<CommitTopicById>,
-) -> (Vec<OffsetRow>, Vec<TopicErrors>) {
-    let ids: Vec<Uuid> = topics.iter().map(|topic| topic.id).collect();
+    topics: Vec<OffsetCommitRequestTopicById>,
+) -> (Vec<OffsetRow>, Vec<TopicResult>) {
+    let ids: Vec<Uuid> = topics.iter().map(|topic| topic.topic_id).collect();
     let topics = topics
         .into_iter()
-        .map(|topic| CommitTopic { name: String::new(), partitions: topic.partitions })
+        .map(|topic| OffsetCommitRequestTopic { name: String::new(), partitions: topic.partitions })
         .collect();
     check_found(session, group, topics, session.topics_by_id(&ids).await, None).await
 }
@@ -92,22 +101,31 @@ pub(super) async fn check_offsets_by_id(
 async fn check_found(
     session: &Session,
     group: &str,
-    topics: Vec<CommitTopic>,
+    topics: Vec<OffsetCommitRequestTopic>,
     found: Vec<FoundTopic>,
     retention_ms: Option<u64>,
-) -> (Vec<OffsetRow>, Vec<TopicErrors>) {
-    let (mut rows, mut answers, committed_ms) = (Vec::new(), Vec::new(), unix_ms(SystemTime::now()));
+) -> (Vec<OffsetRow>, Vec<TopicResult>) {
+    let mut rows = Vec::new();
+    let mut answers = Vec::new();
+    let committed_ms = unix_ms(SystemTime::now());
     let count: usize = topics.iter().map(|topic| topic.partitions.len()).sum();
     let is_group_valid = match session.check_group(AccessAction::Receive, group, Some("kafka/group.read")) {
         Ok(()) if count * group.len() > COMMIT_ID_BYTES_MAX => Err(ErrorCode::InvalidCommitOffsetSize),
         Ok(()) => session.check_id_bytes(group.len(), ErrorCode::InvalidGroupId).await,
         denied => denied,
     };
-    let has_epochs = topics.iter().flat_map(|topic| &topic.partitions).any(|one| one.leader_epoch >= 0);
+    let has_epochs =
+        topics.iter().flat_map(|topic| &topic.partitions).any(|one| one.committed_leader_epoch >= 0);
     let keeps_details = (has_epochs || retention_ms.is_some())
         && session.gateway.level.is_at_least(OFFSET_DETAILS_LEVEL).await;
-    for (CommitTopic { name, partitions }, topic) in topics.into_iter().zip(found) {
-        let mut check = |CommitPartition { index, offset, leader_epoch, metadata, .. }| {
+    for (OffsetCommitRequestTopic { name, partitions }, topic) in topics.into_iter().zip(found) {
+        let mut check = |OffsetCommitRequestPartition {
+                             partition_index: index,
+                             committed_offset: offset,
+                             committed_leader_epoch: leader_epoch,
+                             committed_metadata: metadata,
+                             ..
+                         }| {
             is_group_valid?;
             let (topic, _) = session.log_of(&topic, index, AccessAction::Browse).map_err(topic_error)?;
             // Despite the name of its setting, Kafka counts the characters of a Java string.
@@ -115,11 +133,10 @@ async fn check_found(
             {
                 return Err(ErrorCode::OffsetMetadataTooLarge);
             }
-            let (group, topic, topic_id) = (group.to_owned(), topic.name.clone(), topic.id);
             rows.push(OffsetRow {
-                group,
-                topic,
-                topic_id,
+                group: group.to_owned(),
+                topic: topic.name.clone(),
+                topic_id: topic.id,
                 partition: index,
                 offset,
                 metadata,
@@ -130,17 +147,21 @@ async fn check_found(
             });
             Ok(())
         };
-        let partitions =
-            partitions.into_iter().map(|one| PartitionError { index: one.index, error: code_of(check(one)) });
-        answers.push(TopicErrors { partitions: partitions.collect(), name });
+        let partitions = partitions.into_iter().map(|one| PartitionResult {
+            partition_index: one.partition_index,
+            error_code: code_of(check(one)),
+        });
+        answers.push(TopicResult { partitions: partitions.collect(), name });
     }
     (rows, answers)
 }
 
 /// Sets the error code of `outcome` on all partitions that have no error of their own.
-pub(super) fn set_error(topics: &mut [TopicErrors], outcome: Result<(), ErrorCode>) {
+pub(super) fn set_error(topics: &mut [TopicResult], outcome: Result<(), ErrorCode>) {
     let partitions = topics.iter_mut().flat_map(|topic| &mut topic.partitions);
-    partitions.filter(|one| one.error == ErrorCode::None).for_each(|one| one.error = code_of(outcome));
+    partitions
+        .filter(|one| one.error_code == ErrorCode::None)
+        .for_each(|one| one.error_code = code_of(outcome));
 }
 
 /// Maps a topic lookup error to a code that clients expect from a coordinator, which excludes leader errors.
@@ -157,34 +178,39 @@ pub(crate) async fn fetch(
     version: i16,
     request: OffsetFetchRequest,
 ) -> OffsetFetchResponse {
-    let OffsetFetchRequest { group, topics, groups, requires_stable } = request;
-    let (mut response, mut seen) = (OffsetFetchResponse::default(), BTreeSet::new());
+    let OffsetFetchRequest { group_id: group, topics, groups, require_stable: requires_stable } = request;
+    let mut response = OffsetFetchResponse::default();
+    let mut seen = BTreeSet::new();
     // librdkafka's admin client crashes if the broker that it was sent to is not the coordinator.
     session.gateway.brokers.await_late_win().await;
     if version < 8 {
-        let only = OffsetFetchGroup { group, topics, ..Default::default() };
+        let only = OffsetFetchRequestGroup { group_id: group, topics, ..Default::default() };
         match fetch_group(session, &only, requires_stable).await {
             Ok(topics) => response.topics = topics,
             Err(error) => {
                 // Versions 0 and 1 have error codes only per partition.
                 let refuse = |TopicPartitions { name, partitions }| {
-                    let partitions = partitions.into_iter().map(|index| PartitionOffset {
-                        index,
-                        error,
+                    let partitions = partitions.into_iter().map(|index| OffsetFetchResponsePartition {
+                        partition_index: index,
+                        error_code: error,
                         ..Default::default()
                     });
-                    TopicOffsets { name, id: 0, partitions: partitions.collect() }
+                    OffsetFetchResponseTopic { name, topic_id: 0, partitions: partitions.collect() }
                 };
                 response.topics =
                     only.topics.filter(|_| version < 2).into_iter().flatten().map(refuse).collect();
-                response.error = error;
+                response.error_code = error;
             }
         }
     }
-    for asked in groups.into_iter().filter(|asked| seen.insert(asked.group.clone())) {
+    for asked in groups.into_iter().filter(|asked| seen.insert(asked.group_id.clone())) {
         response.groups.push(match fetch_group(session, &asked, requires_stable).await {
-            Ok(topics) => GroupOffsets { group: asked.group, topics, error: ErrorCode::None },
-            Err(error) => GroupOffsets { group: asked.group, topics: Vec::new(), error },
+            Ok(topics) => {
+                OffsetFetchResponseGroup { group_id: asked.group_id, topics, error_code: ErrorCode::None }
+            }
+            Err(error) => {
+                OffsetFetchResponseGroup { group_id: asked.group_id, topics: Vec::new(), error_code: error }
+            }
         });
     }
     response
@@ -203,7 +229,7 @@ struct AskedTopic {
 /// partitions in `committed`.
 async fn asked_topics(
     session: &Session,
-    request: &OffsetFetchGroup,
+    request: &OffsetFetchRequestGroup,
     committed: &BTreeMap<(String, i32), OffsetRow>,
 ) -> Vec<AskedTopic> {
     let mut by_name: BTreeMap<&str, BTreeSet<i32>> = BTreeMap::new();
@@ -213,7 +239,7 @@ async fn asked_topics(
             topics.iter().for_each(|one| by_name.entry(&one.name).or_default().extend(&one.partitions))
         }
         (_, Some(topics)) => {
-            topics.iter().for_each(|one| by_id.entry(one.id).or_default().extend(&one.partitions))
+            topics.iter().for_each(|one| by_id.entry(one.topic_id).or_default().extend(&one.partitions))
         }
         _ => committed.keys().for_each(|(name, index)| by_name.entry(name).or_default().extend([index])),
     }
@@ -236,13 +262,13 @@ async fn asked_topics(
 
 async fn fetch_group(
     session: &Session,
-    request: &OffsetFetchGroup,
+    request: &OffsetFetchRequestGroup,
     requires_stable: bool,
-) -> Result<Vec<TopicOffsets>, ErrorCode> {
-    session.check_group(AccessAction::Observe, &request.group, Some("kafka/group.describe"))?;
-    let member = request.member.as_deref().filter(|_| request.epoch >= 0);
-    let claim = member.map(|member| MemberClaim { member, instance: None, generation: request.epoch });
-    let (committed, pending) = session.gateway.coordinator().await?.offsets(&request.group, claim).await?;
+) -> Result<Vec<OffsetFetchResponseTopic>, ErrorCode> {
+    session.check_group(AccessAction::Observe, &request.group_id, Some("kafka/group.describe"))?;
+    let member = request.member_id.as_deref().filter(|_| request.member_epoch >= 0);
+    let claim = member.map(|member| MemberClaim { member, instance: None, generation: request.member_epoch });
+    let (committed, pending) = session.gateway.coordinator().await?.offsets(&request.group_id, claim).await?;
     let names_topics = request.topics.is_some() || request.topics_by_id.is_some();
     let mut answers = Vec::new();
     for AskedTopic { name, id, found, indexes } in asked_topics(session, request, &committed).await {
@@ -255,24 +281,28 @@ async fn fetch_group(
         };
         let answer = |index| {
             let key = (name.clone(), index);
-            let none = PartitionOffset { index, error, ..Default::default() };
+            let none = OffsetFetchResponsePartition {
+                partition_index: index,
+                error_code: error,
+                ..Default::default()
+            };
             // Ignore an offset that was committed for a deleted topic of the same name.
             match committed.get(&key).filter(|row| Some(row.topic_id) == topic_id) {
                 _ if requires_stable && topic_id.is_some() && pending.contains(&key) => {
-                    Some(PartitionOffset { error: ErrorCode::UnstableOffsetCommit, ..none })
+                    Some(OffsetFetchResponsePartition { error_code: ErrorCode::UnstableOffsetCommit, ..none })
                 }
-                Some(row) => Some(PartitionOffset {
-                    offset: row.offset,
-                    leader_epoch: row.leader_epoch.unwrap_or(-1),
+                Some(row) => Some(OffsetFetchResponsePartition {
+                    committed_offset: row.offset,
+                    committed_leader_epoch: row.leader_epoch.unwrap_or(-1),
                     metadata: row.metadata.clone(),
                     ..none
                 }),
                 None => names_topics.then_some(none),
             }
         };
-        let partitions: Vec<PartitionOffset> = indexes.into_iter().filter_map(answer).collect();
+        let partitions: Vec<OffsetFetchResponsePartition> = indexes.into_iter().filter_map(answer).collect();
         if !partitions.is_empty() {
-            answers.push(TopicOffsets { name, id, partitions });
+            answers.push(OffsetFetchResponseTopic { name, topic_id: id, partitions });
         }
     }
     Ok(answers)
@@ -280,20 +310,22 @@ async fn fetch_group(
 
 pub(crate) async fn delete(session: &Session, request: OffsetDeleteRequest) -> OffsetDeleteResponse {
     let deleted = async {
-        session.check_group(AccessAction::Manage, &request.group, Some("kafka/OffsetDelete"))?;
+        session.check_group(AccessAction::Manage, &request.group_id, Some("kafka/OffsetDelete"))?;
         let coordinator = session.gateway.coordinator().await?;
         let mut topics = Vec::new();
         for TopicPartitions { name, partitions } in request.topics {
             let topic = session.topic(&name).await;
             let check =
                 |index| code_of(session.log_of(&topic, index, AccessAction::Browse).map_err(topic_error));
-            let partitions =
-                partitions.into_iter().map(|index| PartitionError { index, error: check(index) }).collect();
-            topics.push(TopicErrors { name, partitions });
+            let partitions = partitions
+                .into_iter()
+                .map(|index| PartitionResult { partition_index: index, error_code: check(index) })
+                .collect();
+            topics.push(TopicResult { name, partitions });
         }
-        coordinator.delete_offsets(&request.group, &mut topics)?;
+        coordinator.delete_offsets(&request.group_id, &mut topics)?;
         coordinator.flush().await?;
         Ok(OffsetDeleteResponse { topics, ..Default::default() })
     };
-    deleted.await.unwrap_or_else(|error| OffsetDeleteResponse { error, ..Default::default() })
+    deleted.await.unwrap_or_else(|error| OffsetDeleteResponse { error_code: error, ..Default::default() })
 }

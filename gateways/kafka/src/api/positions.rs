@@ -30,18 +30,34 @@ pub(crate) async fn list_offsets(session: &Session, request: ListOffsetsRequest)
     let barrier = &Barrier::new(&session.gateway, request.isolation_level == READ_COMMITTED);
     for ListOffsetsTopic { name, partitions } in request.topics {
         let topic = &session.topic(&name).await;
-        let list = |ListOffsetsPartition { index, time_ms, offsets_max, .. }| async move {
+        let list = |ListOffsetsPartition {
+                        partition_index: index,
+                        timestamp: time_ms,
+                        max_num_offsets: offsets_max,
+                        ..
+                    }| async move {
             match find(session, barrier, topic, index, time_ms).await {
                 Ok((offset, time_ms)) => {
                     let offsets = Vec::from_iter((offset >= 0 && offsets_max > 0).then_some(offset));
-                    ListedOffset { index, offsets, offset, time_ms, ..Default::default() }
+                    ListOffsetsPartitionResponse {
+                        partition_index: index,
+                        old_style_offsets: offsets,
+                        offset,
+                        timestamp: time_ms,
+                        ..Default::default()
+                    }
                 }
-                Err(refusal) => ListedOffset { index, error: refusal.code, ..Default::default() },
+                Err(refusal) => ListOffsetsPartitionResponse {
+                    partition_index: index,
+                    error_code: refusal.code,
+                    ..Default::default()
+                },
             }
         };
-        response
-            .topics
-            .push(ListedTopic { partitions: in_order(partitions.into_iter().map(list)).await, name });
+        response.topics.push(ListOffsetsTopicResponse {
+            partitions: in_order(partitions.into_iter().map(list)).await,
+            name,
+        });
     }
     response
 }
@@ -150,20 +166,29 @@ pub(crate) async fn delete_records(
     let barrier = &Barrier::new(&session.gateway, false);
     for DeleteRecordsTopic { name, partitions } in request.topics {
         let topic = &session.if_describable(&name, session.gateway.topics.get(&name).await).await;
-        let delete = |DeleteRecordsPartition { index, offset }| async move {
+        let delete = |DeleteRecordsPartition { partition_index: index, offset }| async move {
             match trim(session, barrier, topic, index, offset).await {
-                Ok(start) => TrimmedPartition { index, start_offset: start as i64, error: ErrorCode::None },
-                Err(refusal) => TrimmedPartition { index, start_offset: -1, error: refusal.code },
+                Ok(start) => DeleteRecordsPartitionResult {
+                    partition_index: index,
+                    low_watermark: start as i64,
+                    error_code: ErrorCode::None,
+                },
+                Err(refusal) => DeleteRecordsPartitionResult {
+                    partition_index: index,
+                    low_watermark: -1,
+                    error_code: refusal.code,
+                },
             }
         };
-        response
-            .topics
-            .push(TrimmedTopic { partitions: in_order(partitions.into_iter().map(delete)).await, name });
+        response.topics.push(DeleteRecordsTopicResult {
+            partitions: in_order(partitions.into_iter().map(delete)).await,
+            name,
+        });
     }
     let mut trimmed = Vec::new();
     for topic in &response.topics {
-        let partitions = topic.partitions.iter().filter(|one| one.start_offset > 0);
-        trimmed.extend(partitions.map(|one| (topic.name.clone(), one.index)));
+        let partitions = topic.partitions.iter().filter(|one| one.low_watermark > 0);
+        trimmed.extend(partitions.map(|one| (topic.name.clone(), one.partition_index)));
     }
     session.gateway.note_gaps(trimmed).await;
     response

@@ -64,12 +64,12 @@ pub(crate) async fn begin(
             // The gateway appends transactional batches under its own identity, so it applies the caller's
             // quota here. It throttles first, so that the coordinator's response is fresh.
             Box::pin(session.gateway.callers.throttle(&session.caller, bytes)).await;
-            Box::pin(enlist(session, version, id, &request.topics)).await
+            Box::pin(enlist(session, version, id, &request.topic_data)).await
         }
         None => Err(ErrorCode::TransactionalIdAuthorizationFailed.into()),
     };
     let mut pending = Vec::new();
-    for ProduceTopic { name, partitions } in request.topics {
+    for TopicProduceData { name, partition_data: partitions } in request.topic_data {
         let topic = if !(-1..=1).contains(&request.acks) {
             Err(ErrorCode::InvalidRequiredAcks.into())
         } else {
@@ -108,22 +108,25 @@ async fn response_to(pending: Vec<(String, EnqueuedPartitions)>) -> ProduceRespo
         let mut partitions = Vec::new();
         for (index, enqueued) in enqueued {
             partitions.push(match stored(enqueued).await {
-                Ok(produced) => ProducedPartition { index, ..produced },
+                Ok(produced) => PartitionProduceResponse { index, ..produced },
                 // After `UNKNOWN_PRODUCER_ID`, Java retries forever unless it gets a log start offset.
-                Err(BatchRefusal { refusal, invalid_records }) => ProducedPartition {
+                Err(BatchRefusal { refusal, invalid_records }) => PartitionProduceResponse {
                     index,
-                    error: refusal.code,
-                    message: refusal.message,
+                    error_code: refusal.code,
+                    error_message: refusal.message,
                     record_errors: invalid_records
                         .into_iter()
-                        .map(|index| RecordError { index, message: None })
+                        .map(|index| BatchIndexAndErrorMessage {
+                            batch_index: index,
+                            batch_index_error_message: None,
+                        })
                         .collect(),
-                    start_offset: 0,
+                    log_start_offset: 0,
                     ..Default::default()
                 },
             });
         }
-        response.topics.push(ProducedTopic { name, partitions });
+        response.responses.push(TopicProduceResponse { name, partition_responses: partitions });
     }
     response
 }
@@ -132,7 +135,7 @@ async fn enqueue(
     session: &Session,
     version: i16,
     topic: &Result<Arc<KafkaTopic>, Refusal>,
-    partition: ProducePartition,
+    partition: PartitionProduceData,
     transaction: &Result<RequestTransaction, Refusal>,
     memory: &Arc<Reservation>,
 ) -> Result<Enqueued, BatchRefusal> {
@@ -144,7 +147,8 @@ async fn enqueue(
     {
         return Err(refusal.clone().into());
     }
-    let (bytes, bytes_max) = (partition.records.len(), topic.configs.batch_bytes_max());
+    let bytes = partition.records.len();
+    let bytes_max = topic.configs.batch_bytes_max();
     if bytes > bytes_max {
         let message = format!("the batch has {bytes} bytes, and max.message.bytes is {bytes_max}");
         return Err(Refusal::new(ErrorCode::MessageTooLarge, message).into());
@@ -204,7 +208,7 @@ async fn enqueue(
 }
 
 fn record_bytes(request: &ProduceRequest) -> usize {
-    let partitions = request.topics.iter().flat_map(|topic| &topic.partitions);
+    let partitions = request.topic_data.iter().flat_map(|topic| &topic.partition_data);
     partitions.map(|partition| partition.records.len()).sum()
 }
 
@@ -225,13 +229,13 @@ async fn convert(session: &Session, message_set: Bytes) -> Result<(RecordBatch, 
     Ok((batch, Arc::new(memory)))
 }
 
-async fn stored(enqueued: Result<Enqueued, BatchRefusal>) -> Result<ProducedPartition, BatchRefusal> {
+async fn stored(enqueued: Result<Enqueued, BatchRefusal>) -> Result<PartitionProduceResponse, BatchRefusal> {
     let Enqueued { outcome, append_time_ms, unknown_offset } = enqueued?;
     let Stored { offset, start_offset } = outcome.await.map_err(|_| ErrorCode::RequestTimedOut)??;
-    Ok(ProducedPartition {
+    Ok(PartitionProduceResponse {
         base_offset: offset.map_or(unknown_offset, |offset| offset as i64),
-        append_time_ms,
-        start_offset: start_offset.map_or(-1, |offset| offset as i64),
+        log_append_time_ms: append_time_ms,
+        log_start_offset: start_offset.map_or(-1, |offset| offset as i64),
         ..Default::default()
     })
 }

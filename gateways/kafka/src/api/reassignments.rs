@@ -19,20 +19,23 @@ const UNCLEAN: i8 = 1;
 
 pub(crate) async fn elect_leaders(session: &Session, request: ElectLeadersRequest) -> ElectLeadersResponse {
     match elect(session, request).await {
-        Ok(topics) => ElectLeadersResponse { topics, ..Default::default() },
-        Err(refusal) => ElectLeadersResponse { error: refusal.code, ..Default::default() },
+        Ok(topics) => ElectLeadersResponse { replica_election_results: topics, ..Default::default() },
+        Err(refusal) => ElectLeadersResponse { error_code: refusal.code, ..Default::default() },
     }
 }
 
-async fn elect(session: &Session, request: ElectLeadersRequest) -> Result<Vec<TopicOutcomes>, Refusal> {
-    let impossible = match request.kind {
+async fn elect(
+    session: &Session,
+    request: ElectLeadersRequest,
+) -> Result<Vec<ReassignableTopicResponse>, Refusal> {
+    let impossible = match request.election_type {
         PREFERRED => ErrorCode::PreferredLeaderNotAvailable,
         UNCLEAN => ErrorCode::EligibleLeadersNotAvailable,
         _ => return Err(ErrorCode::InvalidRequest.into()),
     };
     let layout = Layout::read(session, true).await;
-    let is_for_all = request.topics.is_none();
-    let mut wanted = request.topics.unwrap_or_default();
+    let is_for_all = request.topic_partitions.is_none();
+    let mut wanted = request.topic_partitions.unwrap_or_default();
     // The response to a request for all partitions has only those that need an election.
     if is_for_all {
         for (topic, mut partitions) in visible_partitions(session, None).await? {
@@ -53,21 +56,27 @@ async fn elect(session: &Session, request: ElectLeadersRequest) -> Result<Vec<To
                 Ok(_) => ErrorCode::ElectionNotNeeded.into(),
                 Err(refusal) => refusal,
             };
-            PartitionOutcome { index, error: code, message }
+            ReassignablePartitionResponse { partition_index: index, error_code: code, error_message: message }
         };
-        topics.push(TopicOutcomes { name, partitions: partitions.into_iter().map(answer).collect() });
+        topics.push(ReassignableTopicResponse {
+            name,
+            partitions: partitions.into_iter().map(answer).collect(),
+        });
     }
     Ok(topics)
 }
 
 pub(crate) async fn alter(
     session: &Session,
-    request: AlterReassignmentsRequest,
-) -> AlterReassignmentsResponse {
+    request: AlterPartitionReassignmentsRequest,
+) -> AlterPartitionReassignmentsResponse {
     let layout = Layout::read(session, true).await;
-    let allows_factor_change = request.allows_factor_change;
-    let mut response = AlterReassignmentsResponse { allows_factor_change, ..Default::default() };
-    for WantedTopicReplicas { name, partitions } in request.topics {
+    let allows_factor_change = request.allow_replication_factor_change;
+    let mut response = AlterPartitionReassignmentsResponse {
+        allow_replication_factor_change: allows_factor_change,
+        ..Default::default()
+    };
+    for ReassignableTopic { name, partitions } in request.topics {
         let topic = session.topic(&name).await;
         let check = |index, mut wanted: Option<Vec<i32>>| {
             let (topic, _) = session.log_of(&topic, index, AccessAction::Manage)?;
@@ -86,35 +95,40 @@ pub(crate) async fn alter(
             let advice = "Phalanx places replicas itself: use `phalanx cluster drain` or `rebalance`";
             Err(Refusal::new(code, advice))
         };
-        let partitions = partitions.into_iter().map(|WantedReplicas { index, brokers }| {
-            let (error, message) = Refusal::split(check(index, brokers));
-            PartitionOutcome { index, error, message }
-        });
-        response.topics.push(TopicOutcomes { name, partitions: partitions.collect() });
+        let partitions = partitions.into_iter().map(
+            |ReassignablePartition { partition_index: index, replicas: brokers }| {
+                let (error_code, error_message) = Refusal::split(check(index, brokers));
+                ReassignablePartitionResponse { partition_index: index, error_code, error_message }
+            },
+        );
+        response.responses.push(ReassignableTopicResponse { name, partitions: partitions.collect() });
     }
     response
 }
 
-pub(crate) async fn list(session: &Session, request: ListReassignmentsRequest) -> ListReassignmentsResponse {
+pub(crate) async fn list(
+    session: &Session,
+    request: ListPartitionReassignmentsRequest,
+) -> ListPartitionReassignmentsResponse {
     let mut topics = Vec::new();
     let listed = async {
         session.check_cluster_operation(&DESCRIBE_CLUSTER).await?;
         let layout = Layout::read(session, true).await;
         for (topic, mut indexes) in visible_partitions(session, request.topics).await? {
             indexes.retain(|index| layout.shard(&topic, *index).is_moving());
-            let describe = |index| Reassignment {
-                index,
-                replicas: layout.partition(&topic, index).replicas,
-                adding: layout.shard(&topic, index).adding.clone(),
-                removing: layout.shard(&topic, index).removing.clone(),
+            let describe = |index| OngoingPartitionReassignment {
+                partition_index: index,
+                replicas: layout.partition(&topic, index).replica_nodes,
+                adding_replicas: layout.shard(&topic, index).adding.clone(),
+                removing_replicas: layout.shard(&topic, index).removing.clone(),
             };
             if !indexes.is_empty() {
                 let partitions = indexes.into_iter().map(describe).collect();
-                topics.push(TopicReassignments { name: topic.name.clone(), partitions });
+                topics.push(OngoingTopicReassignment { name: topic.name.clone(), partitions });
             }
         }
         Ok(())
     };
-    let (error, message) = Refusal::split(listed.await);
-    ListReassignmentsResponse { throttle_ms: 0, error, message, topics }
+    let (error_code, error_message) = Refusal::split(listed.await);
+    ListPartitionReassignmentsResponse { throttle_time_ms: 0, error_code, error_message, topics }
 }

@@ -18,13 +18,16 @@ pub(crate) async fn create(session: &Session, request: CreateTopicsRequest) -> C
     for (topic, single) in distinct(request.topics, |topic| topic.name.clone()) {
         let created = async {
             single?;
-            create_one(session, &topic, request.only_validates).await
+            create_one(session, &topic, request.validate_only).await
         };
         response.topics.push(match created.await {
-            Ok(created) => CreatedTopic { name: topic.name, ..created },
-            Err(Refusal { code, message }) => {
-                CreatedTopic { name: topic.name, error: code, message, ..Default::default() }
-            }
+            Ok(created) => CreatableTopicResult { name: topic.name, ..created },
+            Err(Refusal { code, message }) => CreatableTopicResult {
+                name: topic.name,
+                error_code: code,
+                error_message: message,
+                ..Default::default()
+            },
         });
     }
     response
@@ -32,13 +35,14 @@ pub(crate) async fn create(session: &Session, request: CreateTopicsRequest) -> C
 
 pub(crate) async fn create_one(
     session: &Session,
-    topic: &NewTopic,
+    topic: &CreatableTopic,
     only_validates: bool,
-) -> Result<CreatedTopic, Refusal> {
-    let (gateway, name) = (&session.gateway, &topic.name);
+) -> Result<CreatableTopicResult, Refusal> {
+    let gateway = &session.gateway;
+    let name = &topic.name;
     check_name(name)?;
     // The cluster places replicas itself, so only the number of assignments matters.
-    let partitions = match topic.partitions {
+    let partitions = match topic.num_partitions {
         -1 if topic.assignments.is_empty() => gateway.settings.partitions,
         -1 => topic.assignments.len() as i32,
         count => count,
@@ -64,23 +68,20 @@ pub(crate) async fn create_one(
     assignments::check_new_topic(session, topic).await?;
     warn_of_unmet(session, name, &configs).await;
     let factor = assignments::replication_factor(session).await;
-    let describe = |DescribedConfig { name, value, source, .. }| CreatedConfig {
-        name,
-        value,
-        source,
-        ..Default::default()
+    let describe = |DescribeConfigsResourceResult { name, value, config_source: source, .. }| {
+        CreatableTopicConfigs { name, value, config_source: source, ..Default::default() }
     };
     let mut created = match session.check_operation(&READ_TOPIC_CONFIGS, name, &logs, None).await {
-        Ok(()) => CreatedTopic {
-            partitions,
-            replicas: factor as i16,
+        Ok(()) => CreatableTopicResult {
+            num_partitions: partitions,
+            replication_factor: factor as i16,
             configs: describe_topic(&configs, factor).map(describe).collect(),
             ..Default::default()
         },
-        Err(refusal) => CreatedTopic { config_error: refusal.code, ..Default::default() },
+        Err(refusal) => CreatableTopicResult { topic_config_error_code: refusal.code, ..Default::default() },
     };
     if !only_validates {
-        created.id = gateway.topics.create(name, partitions, configs).await?;
+        created.topic_id = gateway.topics.create(name, partitions, configs).await?;
     }
     Ok(created)
 }
@@ -91,10 +92,12 @@ pub(crate) async fn delete(
     request: DeleteTopicsRequest,
 ) -> DeleteTopicsResponse {
     let mut response = DeleteTopicsResponse::default();
-    let by_name = request.names.into_iter().map(|name| TopicToDelete { name: Some(name), id: 0 });
-    let wanted = distinct(by_name.chain(request.topics).collect(), |topic| (topic.name.clone(), topic.id));
-    let ids: Vec<Uuid> = wanted.iter().map(|(topic, _)| topic.id).collect();
-    for ((TopicToDelete { mut name, mut id }, single), by_id) in
+    let by_name =
+        request.topic_names.into_iter().map(|name| DeleteTopicState { name: Some(name), topic_id: 0 });
+    let wanted =
+        distinct(by_name.chain(request.topics).collect(), |topic| (topic.name.clone(), topic.topic_id));
+    let ids: Vec<Uuid> = wanted.iter().map(|(topic, _)| topic.topic_id).collect();
+    for ((DeleteTopicState { mut name, topic_id: mut id }, single), by_id) in
         wanted.into_iter().zip(session.topics_by_id(&ids).await)
     {
         let deleted = async {
@@ -107,15 +110,20 @@ pub(crate) async fn delete(
             let name = match &name {
                 Some(name) if id == 0 => name,
                 None if id != 0 => name.insert(by_id?.name.clone()),
-                _ => return Err(Refusal::new(ErrorCode::InvalidRequest, "give either a topic name or a topic id")),
+                _ => {
+                    return Err(Refusal::new(
+                        ErrorCode::InvalidRequest,
+                        "give either a topic name or a topic id",
+                    ));
+                }
             };
             session.topic_for(&DELETE_TOPIC, name, 0, Some("kafka/DeleteTopics")).await?;
             session.gateway.note_deletion(name).await;
             id = session.gateway.topics.delete(name, (id != 0).then_some(id)).await?;
             Ok(())
         };
-        let (error, message) = Refusal::split(deleted.await);
-        response.topics.push(DeletedTopic { name, id, error, message });
+        let (error_code, error_message) = Refusal::split(deleted.await);
+        response.responses.push(DeletableTopicResult { name, topic_id: id, error_code, error_message });
     }
     response
 }
@@ -125,18 +133,19 @@ pub(crate) async fn create_partitions(
     request: CreatePartitionsRequest,
 ) -> CreatePartitionsResponse {
     let mut response = CreatePartitionsResponse::default();
-    for (NewPartitions { name, count, assignments }, single) in
+    for (CreatePartitionsTopic { name, count, assignments }, single) in
         distinct(request.topics, |topic| topic.name.clone())
     {
         let grown = async {
             single?;
             check_count(count)?;
             session.topic_for(&ALTER_TOPIC, &name, count, Some("kafka/CreatePartitions")).await?;
-            let lists: Vec<&[i32]> = assignments.iter().flatten().map(|list| &list.brokers[..]).collect();
+            let lists: Vec<&[i32]> = assignments.iter().flatten().map(|list| &list.broker_ids[..]).collect();
             let assigned = assignments::check_lists(session, &name, &lists).await;
             let grow = |partitions: &mut i32, _: &mut _| {
                 if count <= *partitions {
-                    let message = format!("the topic has {partitions} partitions: the count can only increase");
+                    let message =
+                        format!("the topic has {partitions} partitions: the count can only increase");
                     return Err(Refusal::new(ErrorCode::InvalidPartitions, message));
                 }
                 if !lists.is_empty() && lists.len() as i32 != count - *partitions {
@@ -147,10 +156,10 @@ pub(crate) async fn create_partitions(
                 *partitions = count;
                 assigned.clone()
             };
-            session.gateway.topics.change(&name, request.only_validates, grow).await
+            session.gateway.topics.change(&name, request.validate_only, grow).await
         };
-        let (error, message) = Refusal::split(grown.await);
-        response.topics.push(GrownTopic { name, error, message });
+        let (error_code, error_message) = Refusal::split(grown.await);
+        response.results.push(CreatePartitionsTopicResult { name, error_code, error_message });
     }
     response
 }
@@ -171,5 +180,8 @@ pub(crate) fn check_count(partitions: i32) -> Result<(), Refusal> {
     if (1..=PARTITIONS_MAX).contains(&partitions) {
         return Ok(());
     }
-    Err(Refusal::new(ErrorCode::InvalidPartitions, format!("a topic must have 1 to {PARTITIONS_MAX} partitions")))
+    Err(Refusal::new(
+        ErrorCode::InvalidPartitions,
+        format!("a topic must have 1 to {PARTITIONS_MAX} partitions"),
+    ))
 }

@@ -27,7 +27,12 @@ fn may_describe(session: &Session, transactional_id: &str) -> bool {
 
 /// `ListTransactions`. Clients ask every broker, and only the coordinator lists any.
 pub(crate) async fn list(session: &Session, request: ListTransactionsRequest) -> ListTransactionsResponse {
-    let ListTransactionsRequest { states, producer_ids, duration_ms, pattern } = request;
+    let ListTransactionsRequest {
+        state_filters: states,
+        producer_id_filters: producer_ids,
+        duration_filter: duration_ms,
+        transactional_id_pattern: pattern,
+    } = request;
     let states: HashSet<String> = states.into_iter().collect();
     let producer_ids: HashSet<i64> = producer_ids.into_iter().collect();
     let unknown_states = states.iter().filter(|state| !STATES.contains(&state.as_str())).cloned().collect();
@@ -38,9 +43,9 @@ pub(crate) async fn list(session: &Session, request: ListTransactionsRequest) ->
         let now_ms = unix_ms(SystemTime::now()) as i64;
         let mut all = coordinator.list_transactions();
         all.retain(|one| {
-            (states.is_empty() || states.contains(&one.state))
+            (states.is_empty() || states.contains(&one.transaction_state))
                 && (producer_ids.is_empty() || producer_ids.contains(&one.producer_id))
-                && (duration_ms < 0 || now_ms - one.start_time_ms > duration_ms)
+                && (duration_ms < 0 || now_ms - one.transaction_start_time_ms > duration_ms)
                 && pattern.as_ref().is_none_or(|pattern| pattern.is_match(one.transactional_id.as_bytes()))
                 && may_describe(session, &one.transactional_id)
         });
@@ -52,16 +57,14 @@ pub(crate) async fn list(session: &Session, request: ListTransactionsRequest) ->
         Err(ErrorCode::NotCoordinator) => (ErrorCode::CoordinatorLoadInProgress, Vec::new()),
         Err(error) => (error, Vec::new()),
     };
-    let list = |DescribedTransaction { transactional_id, producer_id, state, .. }| ListedTransaction {
-        transactional_id,
-        producer_id,
-        state,
+    let list = |TransactionState { transactional_id, producer_id, transaction_state: state, .. }| {
+        ListedTransactionState { transactional_id, producer_id, transaction_state: state }
     };
     ListTransactionsResponse {
-        throttle_ms: 0,
-        error,
-        unknown_states,
-        transactions: all.into_iter().map(list).collect(),
+        throttle_time_ms: 0,
+        error_code: error,
+        unknown_state_filters: unknown_states,
+        transaction_states: all.into_iter().map(list).collect(),
     }
 }
 
@@ -82,8 +85,8 @@ pub(crate) async fn describe(
             Ok(coordinator) => coordinator.describe_transaction(&id),
             Err(error) => Err(*error),
         };
-        let mut described = described.unwrap_or_else(|error| DescribedTransaction {
-            error,
+        let mut described = described.unwrap_or_else(|error| TransactionState {
+            error_code: error,
             transactional_id: id,
             ..Default::default()
         });
@@ -92,7 +95,7 @@ pub(crate) async fn describe(
             let seen = session.if_visible(&topic.name, missing());
             !seen.is_err_and(|refusal| refusal.code == ErrorCode::TopicAuthorizationFailed)
         });
-        response.transactions.push(described);
+        response.transaction_states.push(described);
     }
     response
 }
@@ -126,25 +129,30 @@ pub(crate) async fn describe_producers(
                     .extend(session.client.log(log).producers().await?.into_iter().filter_map(to_active));
                 Ok(())
             };
-            let (error, message) = Refusal::split(read.await);
+            let (error_code, error_message) = Refusal::split(read.await);
             producer_count += producers.len();
-            partitions.push(PartitionProducers { index, error, message, producers });
+            partitions.push(PartitionResponse {
+                partition_index: index,
+                error_code,
+                error_message,
+                active_producers: producers,
+            });
         }
-        response.topics.push(TopicProducers { name, partitions });
+        response.topics.push(TopicResponse { name, partitions });
     }
     response
 }
 
 /// Converts a producer of a log to Kafka's form. `None` if it is not a Kafka producer.
-fn to_active(producer: LogProducer) -> Option<ActiveProducer> {
-    Some(ActiveProducer {
+fn to_active(producer: LogProducer) -> Option<ProducerState> {
+    Some(ProducerState {
         producer_id: producer.id.try_into().ok()?,
-        epoch: producer.epoch as i32,
+        producer_epoch: producer.epoch as i32,
         last_sequence: producer.next_number.map_or(-1, |next| (next as i32).wrapping_sub(1) & i32::MAX),
-        last_time_ms: unix_ms(producer.active) as i64,
+        last_timestamp: unix_ms(producer.active) as i64,
         // There are no coordinator epochs here: transaction numbers fence the markers.
         coordinator_epoch: -1,
-        transaction_start_offset: if producer.transaction == 0 {
+        current_txn_start_offset: if producer.transaction == 0 {
             -1
         } else {
             producer.transaction_offset as i64
@@ -159,7 +167,14 @@ pub(crate) async fn abort(session: &Session, request: WriteTxnMarkersRequest) ->
     let is_allowed =
         callers.allows(&session.caller, AccessAction::Cluster, Resource::Cluster, Some("WriteTxnMarkers"));
     let mut response = WriteTxnMarkersResponse::default();
-    for TxnMarker { producer_id, epoch, commits, topics: named, .. } in request.markers {
+    for WritableTxnMarker {
+        producer_id,
+        producer_epoch: epoch,
+        transaction_result: commits,
+        topics: named,
+        ..
+    } in request.markers
+    {
         let mut topics = Vec::new();
         for TopicPartitions { name, partitions: indexes } in named {
             let mut partitions = Vec::new();
@@ -170,11 +185,11 @@ pub(crate) async fn abort(session: &Session, request: WriteTxnMarkersRequest) ->
                     (true, true) => Err(ErrorCode::InvalidRequest),
                     (true, false) => abort_in(session, &name, index, (producer_id, epoch.into())).await,
                 };
-                partitions.push(PartitionError { index, error: code_of(outcome) });
+                partitions.push(PartitionResult { partition_index: index, error_code: code_of(outcome) });
             }
-            topics.push(TopicErrors { name, partitions });
+            topics.push(TopicResult { name, partitions });
         }
-        response.markers.push(TxnMarkerErrors { producer_id, topics });
+        response.markers.push(WritableTxnMarkerResult { producer_id, topics });
     }
     response
 }

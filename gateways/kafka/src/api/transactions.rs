@@ -35,7 +35,12 @@ pub(crate) async fn init_producer_id(
     version: i16,
     request: InitProducerIdRequest,
 ) -> InitProducerIdResponse {
-    let InitProducerIdRequest { transactional_id, timeout_ms, producer_id, epoch } = request;
+    let InitProducerIdRequest {
+        transactional_id,
+        transaction_timeout_ms: timeout_ms,
+        producer_id,
+        producer_epoch: epoch,
+    } = request;
     let identity = async {
         let Some(id) = &transactional_id else { return Ok((new_producer_id(), 0)) };
         let coordinator = coordinator_for(session, id).await?;
@@ -46,9 +51,11 @@ pub(crate) async fn init_producer_id(
         coordinator.confirm_fatal(coordinator.init_producer(&session.gateway, claim, timeout_ms).await).await
     };
     match identity.await {
-        Ok((producer_id, epoch)) => InitProducerIdResponse { producer_id, epoch, ..Default::default() },
+        Ok((producer_id, epoch)) => {
+            InitProducerIdResponse { producer_id, producer_epoch: epoch, ..Default::default() }
+        }
         Err(error) => {
-            InitProducerIdResponse { error: tell_fenced(error, version >= 4), ..Default::default() }
+            InitProducerIdResponse { error_code: tell_fenced(error, version >= 4), ..Default::default() }
         }
     }
 }
@@ -58,19 +65,35 @@ pub(crate) async fn add_partitions(
     version: i16,
     request: AddPartitionsToTxnRequest,
 ) -> AddPartitionsToTxnResponse {
-    let AddPartitionsToTxnRequest { transactions, transactional_id, producer_id, epoch, topics } = request;
+    let AddPartitionsToTxnRequest {
+        transactions,
+        v3_and_below_transactional_id: transactional_id,
+        v3_and_below_producer_id: producer_id,
+        v3_and_below_producer_epoch: epoch,
+        v3_and_below_topics: topics,
+    } = request;
     let mut response = AddPartitionsToTxnResponse::default();
     if version < 4 {
-        let only = TxnPartitions { transactional_id, producer_id, epoch, only_verifies: false, topics };
-        response.topics = add_to_one(session, version, only).await.topics;
+        let only = AddPartitionsToTxnTransaction {
+            transactional_id,
+            producer_id,
+            producer_epoch: epoch,
+            verify_only: false,
+            topics,
+        };
+        response.results_by_topic_v3_and_below = add_to_one(session, version, only).await.topic_results;
     }
     for transaction in transactions {
-        response.transactions.push(add_to_one(session, version, transaction).await);
+        response.results_by_transaction.push(add_to_one(session, version, transaction).await);
     }
     response
 }
 
-async fn add_to_one(session: &Session, version: i16, request: TxnPartitions) -> TxnErrors {
+async fn add_to_one(
+    session: &Session,
+    version: i16,
+    request: AddPartitionsToTxnTransaction,
+) -> AddPartitionsToTxnResult {
     let mut topics = Vec::new();
     let mut added = Vec::new();
     for TopicPartitions { name, partitions } in request.topics {
@@ -79,26 +102,26 @@ async fn add_to_one(session: &Session, version: i16, request: TxnPartitions) -> 
         added.push(TransactionTopicRow { name: name.clone(), is_native, partitions: partitions.clone() });
         let check = |index| {
             let error = code_of(session.log_of(&topic, index, AccessAction::Send).map_err(topic_error));
-            PartitionError { index, error }
+            PartitionResult { partition_index: index, error_code: error }
         };
-        topics.push(TopicErrors { partitions: partitions.into_iter().map(check).collect(), name });
+        topics.push(TopicResult { partitions: partitions.into_iter().map(check).collect(), name });
     }
     let claim = ProducerClaim {
         id: &request.transactional_id,
         producer_id: request.producer_id,
-        epoch: request.epoch,
+        epoch: request.producer_epoch,
     };
     let has_errors =
-        topics.iter().flat_map(|topic| &topic.partitions).any(|one| one.error != ErrorCode::None);
+        topics.iter().flat_map(|topic| &topic.partitions).any(|one| one.error_code != ErrorCode::None);
     let outcome = if has_errors {
         Err(ErrorCode::OperationNotAttempted)
-    } else if request.only_verifies {
+    } else if request.verify_only {
         verify(session, version, claim, &mut topics).await
     } else {
         begin(session, claim, &added).await
     };
     set_error(&mut topics, outcome.map_err(|error| tell_fenced(error, version >= 2)));
-    TxnErrors { transactional_id: request.transactional_id, topics }
+    AddPartitionsToTxnResult { transactional_id: request.transactional_id, topic_results: topics }
 }
 
 /// Sets an error on each partition that is not part of the open transaction.
@@ -106,15 +129,18 @@ async fn verify(
     session: &Session,
     version: i16,
     claim: ProducerClaim<'_>,
-    topics: &mut [TopicErrors],
+    topics: &mut [TopicResult],
 ) -> Result<(), ErrorCode> {
     let coordinator = coordinator_for(session, claim.id).await?;
-    for TopicErrors { name, partitions } in topics {
+    for TopicResult { name, partitions } in topics {
         for one in partitions {
-            let topic =
-                TransactionTopicRow { name: name.clone(), is_native: false, partitions: vec![one.index] };
+            let topic = TransactionTopicRow {
+                name: name.clone(),
+                is_native: false,
+                partitions: vec![one.partition_index],
+            };
             let error = code_of(coordinator.verify(claim, &[topic]).await);
-            one.error = tell_abortable(tell_fenced(error, true), version >= 5);
+            one.error_code = tell_abortable(tell_fenced(error, true), version >= 5);
         }
     }
     Ok(())
@@ -124,17 +150,17 @@ pub(crate) async fn add_offsets(
     session: &Session,
     version: i16,
     request: AddOffsetsToTxnRequest,
-) -> TxnResponse {
+) -> EndTxnResponse {
     let claim = ProducerClaim {
         id: &request.transactional_id,
         producer_id: request.producer_id,
-        epoch: request.epoch,
+        epoch: request.producer_epoch,
     };
     let added = async {
-        session.check_group(AccessAction::Receive, &request.group, Some("kafka/group.read"))?;
+        session.check_group(AccessAction::Receive, &request.group_id, Some("kafka/group.read"))?;
         begin(session, claim, &[]).await
     };
-    TxnResponse { error: tell_fenced(code_of(added.await), version >= 2), ..Default::default() }
+    EndTxnResponse { error_code: tell_fenced(code_of(added.await), version >= 2), ..Default::default() }
 }
 
 async fn begin(
@@ -154,20 +180,32 @@ pub(crate) async fn commit_offsets(
 ) -> TxnOffsetCommitResponse {
     let TxnOffsetCommitRequest {
         transactional_id,
-        group,
+        group_id: group,
         producer_id,
-        epoch,
-        generation,
-        member,
-        instance,
+        producer_epoch: epoch,
+        generation_id_or_member_epoch: generation,
+        member_id: member,
+        group_instance_id: instance,
         topics,
     } = request;
-    let as_commit = |TxnCommitTopic { name, partitions }| {
-        let partitions =
-            partitions.into_iter().map(|TxnCommitPartition { index, offset, leader_epoch, metadata }| {
-                CommitPartition { index, offset, leader_epoch, metadata, ..Default::default() }
-            });
-        CommitTopic { name, partitions: partitions.collect() }
+    let as_commit = |TxnOffsetCommitRequestTopic { name, partitions }| {
+        let partitions = partitions.into_iter().map(
+            |TxnOffsetCommitRequestPartition {
+                 partition_index: index,
+                 committed_offset: offset,
+                 committed_leader_epoch: leader_epoch,
+                 committed_metadata: metadata,
+             }| {
+                OffsetCommitRequestPartition {
+                    partition_index: index,
+                    committed_offset: offset,
+                    committed_leader_epoch: leader_epoch,
+                    committed_metadata: metadata,
+                    ..Default::default()
+                }
+            },
+        );
+        OffsetCommitRequestTopic { name, partitions: partitions.collect() }
     };
     let (rows, mut topics) =
         check_offsets(session, &group, topics.into_iter().map(as_commit).collect(), None).await;
@@ -198,21 +236,27 @@ pub(crate) async fn commit_offsets(
 }
 
 /// `EndTxn`. Returns `None` if the request is a delayed one for an earlier transaction.
-pub(crate) async fn end(session: &Session, version: i16, request: EndTxnRequest) -> Option<TxnResponse> {
+pub(crate) async fn end(session: &Session, version: i16, request: EndTxnRequest) -> Option<EndTxnResponse> {
     let claim = ProducerClaim {
         id: &request.transactional_id,
         producer_id: request.producer_id,
-        epoch: request.epoch,
+        epoch: request.producer_epoch,
     };
     let ended = async {
         let coordinator = coordinator_for(session, claim.id).await?;
         let ending =
-            Ending { commits: request.commits, raises_epoch: version >= 5, connection: session.number };
+            Ending { commits: request.committed, raises_epoch: version >= 5, connection: session.number };
         let ended = coordinator.end_transaction(&session.gateway, claim, ending).await;
         coordinator.confirm_fatal(ended).await
     };
     match ended.await {
-        Ok(next) => next.map(|(producer_id, epoch)| TxnResponse { producer_id, epoch, ..Default::default() }),
-        Err(error) => Some(TxnResponse { error: tell_fenced(error, version >= 2), ..Default::default() }),
+        Ok(next) => next.map(|(producer_id, epoch)| EndTxnResponse {
+            producer_id,
+            producer_epoch: epoch,
+            ..Default::default()
+        }),
+        Err(error) => {
+            Some(EndTxnResponse { error_code: tell_fenced(error, version >= 2), ..Default::default() })
+        }
     }
 }

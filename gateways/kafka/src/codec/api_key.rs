@@ -1,4 +1,4 @@
-//! The calls that are announced, and the headers of their frames.
+//! The API keys and versions that the gateway advertises, and the request and response headers.
 
 use std::ops::RangeInclusive;
 
@@ -7,32 +7,32 @@ use bytes::Bytes;
 use super::messages::*;
 use super::{ByteParts, DecodeError, Decoder, Encoder, ErrorCode, Wire};
 
-/// The request of a call.
+/// The request message of an API.
 pub trait Request: Wire {
-    /// The call.
+    /// The API key of the request.
     const KEY: ApiKey;
-    /// Its response.
+    /// The response message of the same API.
     type Response: Wire;
 }
 
 macro_rules! api_keys {
     ($($key:literal $name:ident $versions:expr, $flexible:expr, $request:ident => $response:ident;)*) => {
-        /// A call that the gateway answers. Clients switch features on by these, so all must work.
+        /// An API that the gateway serves. Clients enable features by what is advertised, so all must work.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         #[allow(missing_docs, reason = "Kafka's names")]
         pub enum ApiKey { $($name = $key),* }
 
         impl ApiKey {
-            /// All calls.
+            /// All supported APIs.
             pub const ALL: &[Self] = &[$(Self::$name),*];
 
-            /// The versions that are announced.
+            /// The versions that `ApiVersions` advertises.
             #[must_use]
             pub fn versions(self) -> RangeInclusive<i16> {
                 match self { $(Self::$name => $versions),* }
             }
 
-            /// Kafka's name of the call.
+            /// Kafka's name for the API.
             #[must_use]
             pub fn name(self) -> &'static str {
                 match self { $(Self::$name => stringify!($name)),* }
@@ -42,7 +42,7 @@ macro_rules! api_keys {
                 version >= match self { $(Self::$name => $flexible),* }
             }
 
-            /// Reads a request and writes it again.
+            /// Decodes a request and encodes it again.
             pub(crate) fn recode(self, version: i16, body: Bytes) -> Result<Bytes, DecodeError> {
                 match self {
                     $(Self::$name => {
@@ -84,8 +84,8 @@ api_keys! {
     21 DeleteRecords 0..=2, 2, DeleteRecordsRequest => DeleteRecordsResponse;
     22 InitProducerId 0..=5, 2, InitProducerIdRequest => InitProducerIdResponse;
     24 AddPartitionsToTxn 0..=5, 3, AddPartitionsToTxnRequest => AddPartitionsToTxnResponse;
-    25 AddOffsetsToTxn 0..=4, 3, AddOffsetsToTxnRequest => TxnResponse;
-    26 EndTxn 0..=5, 3, EndTxnRequest => TxnResponse;
+    25 AddOffsetsToTxn 0..=4, 3, AddOffsetsToTxnRequest => EndTxnResponse;
+    26 EndTxn 0..=5, 3, EndTxnRequest => EndTxnResponse;
     27 WriteTxnMarkers 0..=2, 1, WriteTxnMarkersRequest => WriteTxnMarkersResponse;
     28 TxnOffsetCommit 0..=5, 3, TxnOffsetCommitRequest => TxnOffsetCommitResponse;
     29 DescribeAcls 0..=3, 2, AclFilter => DescribeAclsResponse;
@@ -98,19 +98,22 @@ api_keys! {
     36 SaslAuthenticate 0..=2, 2, SaslAuthenticateRequest => SaslAuthenticateResponse;
     37 CreatePartitions 0..=3, 2, CreatePartitionsRequest => CreatePartitionsResponse;
     38 CreateDelegationToken 0..=3, 2, CreateDelegationTokenRequest => CreateDelegationTokenResponse;
-    39 RenewDelegationToken 0..=2, 2, RenewDelegationTokenRequest => TokenExpiryResponse;
-    40 ExpireDelegationToken 0..=2, 2, ExpireDelegationTokenRequest => TokenExpiryResponse;
+    39 RenewDelegationToken 0..=2, 2, RenewDelegationTokenRequest => RenewDelegationTokenResponse;
+    40 ExpireDelegationToken 0..=2, 2, ExpireDelegationTokenRequest => RenewDelegationTokenResponse;
     41 DescribeDelegationToken 0..=3, 2, DescribeDelegationTokenRequest => DescribeDelegationTokenResponse;
     42 DeleteGroups 0..=3, 2, DeleteGroupsRequest => DeleteGroupsResponse;
     43 ElectLeaders 0..=2, 2, ElectLeadersRequest => ElectLeadersResponse;
     44 IncrementalAlterConfigs 0..=1, 1, IncrementalAlterConfigsRequest => AlterConfigsResponse;
-    45 AlterPartitionReassignments 0..=1, 0, AlterReassignmentsRequest => AlterReassignmentsResponse;
-    46 ListPartitionReassignments 0..=0, 0, ListReassignmentsRequest => ListReassignmentsResponse;
+    45 AlterPartitionReassignments 0..=1, 0,
+        AlterPartitionReassignmentsRequest => AlterPartitionReassignmentsResponse;
+    46 ListPartitionReassignments 0..=0, 0,
+        ListPartitionReassignmentsRequest => ListPartitionReassignmentsResponse;
     47 OffsetDelete 0..=0, NEVER, OffsetDeleteRequest => OffsetDeleteResponse;
     48 DescribeClientQuotas 0..=1, 1, DescribeClientQuotasRequest => DeclinedListResponse;
     49 AlterClientQuotas 0..=1, 1, AlterClientQuotasRequest => AlterClientQuotasResponse;
-    50 DescribeUserScramCredentials 0..=0, 0, DescribeScramUsersRequest => DeclinedListResponse;
-    51 AlterUserScramCredentials 0..=0, 0, AlterScramUsersRequest => AlterScramUsersResponse;
+    50 DescribeUserScramCredentials 0..=0, 0, DescribeUserScramCredentialsRequest => DeclinedListResponse;
+    51 AlterUserScramCredentials 0..=0, 0,
+        AlterUserScramCredentialsRequest => AlterUserScramCredentialsResponse;
     55 DescribeQuorum 0..=2, 0, DescribeQuorumRequest => DescribeQuorumResponse;
     57 UpdateFeatures 0..=2, 0, UpdateFeaturesRequest => UpdateFeaturesResponse;
     60 DescribeCluster 0..=2, 0, DescribeClusterRequest => DescribeClusterResponse;
@@ -118,32 +121,33 @@ api_keys! {
     64 UnregisterBroker 0..=0, 0, UnregisterBrokerRequest => DeclinedResponse;
     65 DescribeTransactions 0..=0, 0, DescribeTransactionsRequest => DescribeTransactionsResponse;
     66 ListTransactions 0..=2, 0, ListTransactionsRequest => ListTransactionsResponse;
-    // These two as in Kafka 4.0: librdkafka has only version 1 of the first.
-    68 ConsumerGroupHeartbeat 0..=1, 0, ConsumerHeartbeatRequest => ConsumerHeartbeatResponse;
-    69 ConsumerGroupDescribe 0..=1, 0, DescribeConsumersRequest => DescribeConsumersResponse;
+    // These two have the versions of Kafka 4.0, because librdkafka has only version 1 of the first.
+    68 ConsumerGroupHeartbeat 0..=1, 0, ConsumerGroupHeartbeatRequest => ConsumerGroupHeartbeatResponse;
+    69 ConsumerGroupDescribe 0..=1, 0, ConsumerGroupDescribeRequest => ConsumerGroupDescribeResponse;
     74 ListConfigResources 0..=1, 0, ListConfigResourcesRequest => ListConfigResourcesResponse;
-    76 ShareGroupHeartbeat 1..=1, 0, ShareHeartbeatRequest => ConsumerHeartbeatResponse;
-    77 ShareGroupDescribe 1..=1, 0, DescribeSharesRequest => DescribeSharesResponse;
+    76 ShareGroupHeartbeat 1..=1, 0, ShareGroupHeartbeatRequest => ConsumerGroupHeartbeatResponse;
+    77 ShareGroupDescribe 1..=1, 0, ShareGroupDescribeRequest => ShareGroupDescribeResponse;
     78 ShareFetch 1..=2, 0, ShareFetchRequest => ShareFetchResponse;
-    79 ShareAcknowledge 1..=2, 0, ShareAckRequest => ShareAckResponse;
+    79 ShareAcknowledge 1..=2, 0, ShareAcknowledgeRequest => ShareAcknowledgeResponse;
     80 AddRaftVoter 0..=1, 0, AddRaftVoterRequest => DeclinedResponse;
     81 RemoveRaftVoter 0..=0, 0, RemoveRaftVoterRequest => DeclinedResponse;
-    90 DescribeShareGroupOffsets 0..=1, 0, ShareOffsetsRequest => ShareOffsetsResponse;
-    91 AlterShareGroupOffsets 0..=0, 0, AlterShareOffsetsRequest => AlterShareOffsetsResponse;
-    92 DeleteShareGroupOffsets 0..=0, 0, DeleteShareOffsetsRequest => DeleteShareOffsetsResponse;
+    90 DescribeShareGroupOffsets 0..=1, 0,
+        DescribeShareGroupOffsetsRequest => DescribeShareGroupOffsetsResponse;
+    91 AlterShareGroupOffsets 0..=0, 0, AlterShareGroupOffsetsRequest => AlterShareGroupOffsetsResponse;
+    92 DeleteShareGroupOffsets 0..=0, 0, DeleteShareGroupOffsetsRequest => DeleteShareGroupOffsetsResponse;
     94 UnregisterController 0..=0, 0, UnregisterControllerRequest => DeclinedResponse;
 }
 
-/// What each request begins with.
+/// The header of a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RequestHeader {
-    /// The call.
+    /// Kafka's `request_api_key`.
     pub key: ApiKey,
-    /// Its version. Only that of `ApiVersions` may be one that is not announced.
+    /// Kafka's `request_api_version`. Only `ApiVersions` may have a version that is not advertised.
     pub version: i16,
-    /// The response repeats it.
+    /// The id that the response echoes.
     pub correlation_id: i32,
-    /// What the client calls itself.
+    /// The client's `client.id`.
     pub client_id: String,
 }
 
@@ -151,13 +155,15 @@ impl RequestHeader {
     /// Splits a frame, without its length, into the header and the body.
     ///
     /// # Errors
-    /// The header is malformed, or the call is not announced.
+    /// The header is malformed, or its API key or version is not advertised.
     pub fn decode(frame: Bytes) -> Result<(Self, Bytes), DecodeError> {
         let mut decoder = Decoder::new(frame, 0, false);
-        let (key, version) = (i16::decode(&mut decoder)?, i16::decode(&mut decoder)?);
+        let key = i16::decode(&mut decoder)?;
+        let version = i16::decode(&mut decoder)?;
         let key =
             *ApiKey::ALL.iter().find(|known| **known as i16 == key).ok_or(DecodeError("unknown API key"))?;
-        let (correlation_id, client_id) = (Wire::decode(&mut decoder)?, Wire::decode(&mut decoder)?);
+        let correlation_id = Wire::decode(&mut decoder)?;
+        let client_id = Wire::decode(&mut decoder)?;
         let is_announced = key.versions().contains(&version);
         if !is_announced && key != ApiKey::ApiVersions {
             return Err(DecodeError("unknown version"));
@@ -168,20 +174,20 @@ impl RequestHeader {
         Ok((Self { key, version, correlation_id, client_id }, decoder.into_rest()))
     }
 
-    /// Reads the body that follows this header.
+    /// Decodes the body that follows this header.
     ///
     /// # Errors
-    /// It is malformed.
+    /// The body is malformed.
     pub fn body<R: Request>(&self, body: Bytes) -> Result<R, DecodeError> {
         decode(self.key, self.version, body)
     }
 }
 
-/// The frame of a response, with its length, and the first error in it.
+/// Encodes a response as a frame with its length. Also returns the first error code in the response.
 pub fn encode_response(header: &RequestHeader, response: &impl Wire) -> (ByteParts, ErrorCode) {
     let mut encoder = Encoder::new(header.version, header.key.is_flexible(header.version));
     header.correlation_id.encode(&mut encoder);
-    // A client reads this response before it knows which versions there are.
+    // The header of this response is never flexible: a client reads it before it knows the versions.
     if header.key != ApiKey::ApiVersions {
         encoder.no_tagged_fields();
     }
@@ -190,7 +196,7 @@ pub fn encode_response(header: &RequestHeader, response: &impl Wire) -> (BytePar
     (finish(encoder), error)
 }
 
-/// The frame of a request, with its length.
+/// Encodes a request as a frame with its length.
 pub fn encode_request<R: Request>(version: i16, correlation_id: i32, client_id: &str, request: &R) -> Bytes {
     let mut encoder = Encoder::new(version, false);
     (R::KEY as i16).encode(&mut encoder);
@@ -203,10 +209,10 @@ pub fn encode_request<R: Request>(version: i16, correlation_id: i32, client_id: 
     finish(encoder).to_bytes()
 }
 
-/// Reads the frame of a response, without its length. Returns its correlation id, too.
+/// Decodes the frame of a response, without its length. Also returns its correlation id.
 ///
 /// # Errors
-/// It is malformed.
+/// The frame is malformed.
 pub fn decode_response<R: Request>(version: i16, frame: Bytes) -> Result<(i32, R::Response), DecodeError> {
     let mut decoder = Decoder::new(frame, version, R::KEY.is_flexible(version));
     let correlation_id = i32::decode(&mut decoder)?;

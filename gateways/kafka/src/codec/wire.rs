@@ -1,30 +1,30 @@
 //! The primitive types of the protocol, and the macro that declares messages.
 //!
-//! From some version on, each call is *flexible* (KIP-482): lengths are varints, and structs end with tagged
-//! fields. Those that a message does not declare are skipped.
+//! From some version on, each API is *flexible* (KIP-482): lengths are varints, and structs end with tagged
+//! fields. Tagged fields that a message does not declare are skipped.
 
 use bytes::{Buf as _, BufMut as _, Bytes};
 
 use super::{ByteParts, ErrorCode};
 
-/// Most array elements of one request. An element takes far more memory than bytes, so this bounds the
-/// memory.
+/// Maximum array elements in one request. A decoded element takes far more memory than its bytes on the wire,
+/// so the size of a frame alone would not bound the memory.
 const ELEMENTS_MAX: usize = 100_000;
 
-/// The id of a topic; 0: none.
+/// Kafka's `uuid`, such as a topic id. 0 means none.
 pub type Uuid = u128;
 
 /// A tag, and the bytes of its value.
 type TaggedField = (u32, Vec<u8>);
 
-/// Why bytes are not a message.
+/// Why a message cannot be decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("malformed: {0}")]
 pub struct DecodeError(pub &'static str);
 
 const TRUNCATED: DecodeError = DecodeError("the message is truncated");
 
-/// Reads values in one version of a call.
+/// Decodes values in one version of an API.
 #[derive(Debug)]
 pub struct Decoder {
     input: Bytes,
@@ -33,7 +33,7 @@ pub struct Decoder {
     elements_left: usize,
 }
 
-/// Writes values in one version of a call.
+/// Encodes values in one version of an API.
 #[derive(Debug)]
 pub struct Encoder {
     pub(super) output: Vec<u8>,
@@ -41,22 +41,22 @@ pub struct Encoder {
     pub(super) shared: Vec<(usize, Bytes)>,
     pub(super) version: i16,
     pub(super) is_flexible: bool,
-    /// The first error that was written, for metrics.
+    /// The first error code that was encoded, for metrics.
     pub(super) first_error: ErrorCode,
 }
 
-/// A value that has a form on the wire.
+/// A value that can be encoded in Kafka's wire format.
 pub trait Wire: Sized {
-    /// Reads the value.
+    /// Decodes the value.
     ///
     /// # Errors
     /// The bytes are malformed.
     fn decode(decoder: &mut Decoder) -> Result<Self, DecodeError>;
-    /// Writes the value.
+    /// Encodes the value.
     fn encode(&self, encoder: &mut Encoder);
 }
 
-/// The size of a length in versions that are not flexible.
+/// The width of a length prefix in versions that are not flexible.
 #[derive(Clone, Copy)]
 enum LengthWidth {
     Short,
@@ -105,7 +105,7 @@ impl Decoder {
         Err(DecodeError("a varint is too long"))
     }
 
-    /// `None` stands for null.
+    /// Decodes a length prefix. `None` stands for null.
     fn length(&mut self, width: LengthWidth) -> Result<Option<usize>, DecodeError> {
         let length = match width {
             _ if self.is_flexible => i64::from(self.varint()?) - 1,
@@ -121,7 +121,7 @@ impl Decoder {
 }
 
 impl Encoder {
-    /// Leaves room for the length of the frame.
+    /// Starts a frame, and leaves room for its length.
     pub(super) fn new(version: i16, is_flexible: bool) -> Self {
         Self { output: vec![0; 4], shared: Vec::new(), version, is_flexible, first_error: ErrorCode::None }
     }
@@ -132,7 +132,7 @@ impl Encoder {
         }
     }
 
-    /// The tag and the bytes of a field. `None`: it has its default, so it is left out.
+    /// Encodes a tagged field. `None` if it has its default value, and is therefore omitted.
     pub(super) fn tagged<T: Wire + PartialEq>(
         &self,
         tag: u32,
@@ -146,7 +146,7 @@ impl Encoder {
         })
     }
 
-    /// The tags must rise.
+    /// Writes the tagged fields of a struct. The tags must be in ascending order.
     pub(super) fn tagged_fields(&mut self, fields: &[Option<TaggedField>]) {
         if self.is_flexible {
             self.varint(fields.iter().flatten().count() as u64);
@@ -232,7 +232,7 @@ impl Wire for Option<String> {
     }
 }
 
-/// Here and below, a null where none is allowed counts as empty: some clients send it.
+/// A null in a string, bytes or array that is not nullable decodes as empty, because some clients send it.
 impl Wire for String {
     fn decode(decoder: &mut Decoder) -> Result<Self, DecodeError> {
         Option::<Self>::decode(decoder).map(Option::unwrap_or_default)
@@ -284,13 +284,17 @@ impl<T: Wire> Wire for Vec<T> {
     }
 }
 
-/// Declares structs as Kafka's schemas do: `name: Type [versions] = default`. A field without versions is in
-/// all. In other versions, it has its default. Tagged fields follow as `+ { tag => name: Type = default }`.
+/// Declares structs as Kafka's schemas do: `name: Type [versions] = default`.
+///
+/// A field without versions is in all versions. In a version that lacks it, a field has its default. Tagged
+/// fields follow the struct as `+ { tag => name: Type = default }`.
 macro_rules! messages {
     ($(
+        $(#[$doc:meta])*
         $name:ident { $($field:ident: $type:ty $([$versions:expr])? $(= $default:expr)?),* $(,)? }
         $(+ { $($tag:literal => $tagged:ident: $tagged_type:ty $(= $absent:expr)?),* $(,)? })?
     )*) => {$(
+        $(#[$doc])*
         #[derive(Clone, Debug, PartialEq, Eq)]
         pub struct $name { $(pub $field: $type,)* $($(pub $tagged: $tagged_type,)*)? }
 

@@ -11,7 +11,7 @@ use crate::api::{
     acls, cluster, config_resources, configs, consumers, declined, features, fetch, group_admin, groups,
     metadata, offsets, positions, produce, quorum, reassignments, topics, transaction_admin, transactions,
 };
-use crate::codec::messages::{ApiRange, ApiVersionsRequest, ApiVersionsResponse, ProduceRequest};
+use crate::codec::messages::{ApiVersion, ApiVersionsRequest, ApiVersionsResponse, ProduceRequest};
 use crate::codec::{ApiKey, ErrorCode, RequestHeader, Wire, encode_response};
 use crate::gateway::GatewayState;
 use crate::share::api as share;
@@ -24,7 +24,8 @@ pub(super) async fn produce(
     memory: Arc<Reservation>,
 ) -> Result<PendingResponse, CloseReason> {
     let request: ProduceRequest = header.body(body)?;
-    let (is_answered, gateway) = (request.acks != 0, Arc::clone(&session.gateway));
+    let is_answered = request.acks != 0;
+    let gateway = Arc::clone(&session.gateway);
     let produced = produce::begin(session, header.version, request, memory).await;
     Ok(Box::pin(async move {
         let produced = produced.await;
@@ -33,8 +34,8 @@ pub(super) async fn produce(
             return response;
         }
         // With `acks=0`, closing the connection is the only way to signal an error.
-        let mut partitions = produced.topics.iter().flat_map(|topic| &topic.partitions);
-        Response { is_last: partitions.any(|one| one.error != ErrorCode::None), ..Response::default() }
+        let mut partitions = produced.responses.iter().flat_map(|topic| &topic.partition_responses);
+        Response { is_last: partitions.any(|one| one.error_code != ErrorCode::None), ..Response::default() }
     }))
 }
 
@@ -46,7 +47,8 @@ pub(super) async fn answer(
     body: Bytes,
     memory: Option<Arc<Reservation>>,
 ) -> Result<Response, CloseReason> {
-    let (gateway, version) = (Arc::clone(&session.gateway), header.version);
+    let gateway = Arc::clone(&session.gateway);
+    let version = header.version;
     // Boxed, so that an idle connection does not hold the memory of the largest handler's future.
     macro_rules! call {
         ($function:path $(, $argument:expr)*) => {
@@ -66,7 +68,10 @@ pub(super) async fn answer(
         }
         ApiKey::SaslAuthenticate => {
             let response = login.authenticate(session, header.body(body)?).await?;
-            Response { is_last: response.error != ErrorCode::None, ..respond(&gateway, header, &response) }
+            Response {
+                is_last: response.error_code != ErrorCode::None,
+                ..respond(&gateway, header, &response)
+            }
         }
         ApiKey::Fetch => {
             let (response, memory) = Box::pin(fetch::fetch(session, version, header.body(body)?)).await;
@@ -149,20 +154,21 @@ async fn api_versions(
     header: &RequestHeader,
     body: Bytes,
 ) -> Result<Response, CloseReason> {
-    let range = |key: &ApiKey| ApiRange {
-        key: *key as i16,
-        version_min: *key.versions().start(),
-        version_max: *key.versions().end(),
+    let range = |key: &ApiKey| ApiVersion {
+        api_key: *key as i16,
+        min_version: *key.versions().start(),
+        max_version: *key.versions().end(),
     };
     let mut response =
-        ApiVersionsResponse { apis: ApiKey::ALL.iter().map(range).collect(), ..Default::default() };
+        ApiVersionsResponse { api_keys: ApiKey::ALL.iter().map(range).collect(), ..Default::default() };
     if !header.key.versions().contains(&header.version) {
         // A client starts with its highest version, and retries after this response in version 0.
-        response.error = ErrorCode::UnsupportedVersion;
+        response.error_code = ErrorCode::UnsupportedVersion;
         return Ok(respond(&session.gateway, &RequestHeader { version: 0, ..header.clone() }, &response));
     }
     features::announce(&session.gateway, header.version, &mut response).await;
-    let ApiVersionsRequest { software_name: software, software_version } = header.body(body)?;
+    let ApiVersionsRequest { client_software_name: software, client_software_version: software_version } =
+        header.body(body)?;
     if let Some(listing) = session.listing.as_ref().filter(|_| !software.is_empty()) {
         listing.guard.set_fact("software", format!("{software} {software_version}").into());
     }

@@ -74,16 +74,16 @@ impl Login {
         let callers = &session.gateway.callers;
         let mechanisms = sasl::mechanisms(callers).iter().map(|name| (*name).to_owned()).collect();
         if !matches!(self.step, SaslStep::Handshake) {
-            return SaslHandshakeResponse { error: ErrorCode::IllegalSaslState, mechanisms };
+            return SaslHandshakeResponse { error_code: ErrorCode::IllegalSaslState, mechanisms };
         }
         let Some(exchange) = Exchange::begin(callers, &request.mechanism) else {
             session.record_failed_login();
-            return SaslHandshakeResponse { error: ErrorCode::UnsupportedSaslMechanism, mechanisms };
+            return SaslHandshakeResponse { error_code: ErrorCode::UnsupportedSaslMechanism, mechanisms };
         };
         self.step = SaslStep::Token(exchange);
         self.is_needed = true;
         self.has_bare_tokens = version == 0;
-        SaslHandshakeResponse { error: ErrorCode::None, mechanisms }
+        SaslHandshakeResponse { error_code: ErrorCode::None, mechanisms }
     }
 
     pub(super) async fn authenticate(
@@ -97,17 +97,21 @@ impl Login {
             other => {
                 self.step = other;
                 return Ok(SaslAuthenticateResponse {
-                    error: ErrorCode::IllegalSaslState,
+                    error_code: ErrorCode::IllegalSaslState,
                     ..Default::default()
                 });
             }
         };
-        match self.advance(session, exchange, &request.token).await {
+        match self.advance(session, exchange, &request.auth_bytes).await {
             Ok(token) => {
                 let expires_at = session.caller.expires_at.filter(|_| !self.is_needed);
                 // 0 means that the session does not expire.
                 let lifetime_ms = expires_at.map_or(0, |at| (at - Instant::now()).as_millis().max(1) as i64);
-                Ok(SaslAuthenticateResponse { token: token.into(), lifetime_ms, ..Default::default() })
+                Ok(SaslAuthenticateResponse {
+                    auth_bytes: token.into(),
+                    session_lifetime_ms: lifetime_ms,
+                    ..Default::default()
+                })
             }
             // Clients give up after an authentication error, but reconnect after a closed connection.
             Err(LoginError::Unavailable(_)) => {
@@ -116,8 +120,8 @@ impl Login {
             Err(LoginError::Refused(reason)) => {
                 let message = Some(format!("Authentication failed: {reason}"));
                 Ok(SaslAuthenticateResponse {
-                    error: ErrorCode::SaslAuthenticationFailed,
-                    message,
+                    error_code: ErrorCode::SaslAuthenticationFailed,
+                    error_message: message,
                     ..Default::default()
                 })
             }
@@ -125,8 +129,8 @@ impl Login {
     }
 
     pub(super) async fn answer_bare_token(&mut self, session: &mut Session, token: Bytes) -> Response {
-        match self.authenticate(session, SaslAuthenticateRequest { token }).await {
-            Ok(SaslAuthenticateResponse { error: ErrorCode::None, token, .. }) => {
+        match self.authenticate(session, SaslAuthenticateRequest { auth_bytes: token }).await {
+            Ok(SaslAuthenticateResponse { error_code: ErrorCode::None, auth_bytes: token, .. }) => {
                 let frame = [&(token.len() as u32).to_be_bytes(), &token[..]].concat().into();
                 Response { frame, ..Response::default() }
             }
@@ -154,7 +158,8 @@ impl Login {
                 Err(LoginError::Refused("re-authentication cannot change the principal".to_owned()))
             }
             Step::Done { token, caller } => {
-                (self.step, self.has_caller) = (SaslStep::Handshake, true);
+                self.step = SaslStep::Handshake;
+                self.has_caller = true;
                 session.act_for(caller);
                 self.is_needed = false;
                 Ok(token)

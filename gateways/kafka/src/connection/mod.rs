@@ -61,7 +61,7 @@ enum CloseReason {
 
 #[derive(Default)]
 struct Response {
-    /// Empty for `acks=0`.
+    /// The encoded response. Empty for `acks=0`.
     frame: ByteParts,
     memory: Option<Reservation>,
     is_last: bool,

@@ -51,15 +51,14 @@ pub(crate) struct Session {
 impl Session {
     pub(super) fn new(gateway: Arc<GatewayState>, network: Network, peer: Peer, number: u64) -> Self {
         let client = gateway.callers.anonymous().in_namespace(&gateway.settings.namespace);
-        let (caller, lanes) = Default::default();
         Self {
             gateway,
             network,
             peer,
             number,
-            caller,
+            caller: Caller::default(),
             client,
-            lanes,
+            lanes: AppendLanes::default(),
             enlistment: EnlistmentCache::default(),
             fetch_count: 0,
             refused_bytes: 0,
@@ -270,7 +269,9 @@ impl Session {
         let may_be_member = || self.check_group(AccessAction::Receive, group, None).is_ok();
         tokio::select! {
             biased;
-            () = self.gateway.callers.wait_for_denial(may_be_member) => Err(ErrorCode::GroupAuthorizationFailed),
+            () = self.gateway.callers.wait_for_denial(may_be_member) => {
+                Err(ErrorCode::GroupAuthorizationFailed)
+            }
             outcome = wait => outcome,
         }
     }

@@ -12,7 +12,7 @@ use super::consumers::Consumers;
 use super::embedded::Subscription;
 use super::rows::{GroupRow, MemberRow, OffsetRow};
 use crate::codec::ErrorCode;
-use crate::codec::messages::{DescribedGroup, DescribedMember, JoinGroupResponse, SyncGroupResponse};
+use crate::codec::messages::{DescribedGroup, DescribedGroupMember, JoinGroupResponse, SyncGroupResponse};
 
 pub(crate) struct Group {
     /// The group's journal row, with an empty `members` field.
@@ -90,10 +90,10 @@ impl Member {
 
     pub(super) fn refuse_held(&mut self, error: ErrorCode) {
         if let Some(held) = self.held_join.take() {
-            let _ = held.send(JoinGroupResponse { error, ..Default::default() });
+            let _ = held.send(JoinGroupResponse { error_code: error, ..Default::default() });
         }
         if let Some(held) = self.held_sync.take() {
-            let _ = held.send(SyncGroupResponse { error, ..Default::default() });
+            let _ = held.send(SyncGroupResponse { error_code: error, ..Default::default() });
         }
     }
 }
@@ -101,8 +101,15 @@ impl Member {
 impl Group {
     pub(super) fn new(id: &str) -> Self {
         let row = GroupRow { id: id.to_owned(), ..GroupRow::default() };
-        let (members, consumers, offered_ids, offsets) = Default::default();
-        Self { row, phase: GroupPhase::Empty, members, consumers, offered_ids, offsets, is_changed: false }
+        Self {
+            row,
+            phase: GroupPhase::Empty,
+            members: BTreeMap::new(),
+            consumers: Consumers::default(),
+            offered_ids: HashMap::new(),
+            offsets: BTreeMap::new(),
+            is_changed: false,
+        }
     }
 
     /// Restores the group from its row. Members continue without a rebalance, and each has a full session
@@ -151,7 +158,8 @@ impl Group {
         if claim.generation != generation {
             return Err(ErrorCode::IllegalGeneration);
         }
-        (member.heard_at, member.is_restored) = (now, false);
+        member.heard_at = now;
+        member.is_restored = false;
         Ok(member)
     }
 
@@ -184,18 +192,22 @@ impl Group {
             return self.consumers.describe_as_classic(self.row.generation);
         }
         let is_stable = self.phase == GroupPhase::Stable;
-        let describe = |member: &Member| DescribedMember {
-            member: member.row.id.clone(),
-            instance: member.row.instance.clone(),
+        let describe = |member: &Member| DescribedGroupMember {
+            member_id: member.row.id.clone(),
+            group_instance_id: member.row.instance.clone(),
             client_id: member.row.client_id.clone(),
             client_host: member.row.client_host.clone(),
-            metadata: member.metadata(&self.row.protocol).filter(|_| is_stable).cloned().unwrap_or_default(),
-            assignment: member.row.assignment.clone(),
+            member_metadata: member
+                .metadata(&self.row.protocol)
+                .filter(|_| is_stable)
+                .cloned()
+                .unwrap_or_default(),
+            member_assignment: member.row.assignment.clone(),
         };
         DescribedGroup {
-            state: self.state().to_owned(),
+            group_state: self.state().to_owned(),
             protocol_type: self.row.protocol_type.clone(),
-            protocol: if is_stable { self.row.protocol.clone() } else { String::new() },
+            protocol_data: if is_stable { self.row.protocol.clone() } else { String::new() },
             members: self.members.values().map(describe).collect(),
             ..Default::default()
         }

@@ -15,7 +15,7 @@ use super::membership::at_once;
 use super::rows::{ConsumerRow, GroupRow, OffsetRow, Row};
 use super::{Coordinator, CoordinatorState};
 use crate::codec::ErrorCode;
-use crate::codec::messages::{DescribedGroup, JoinGroupResponse, ListedGroup, TopicErrors};
+use crate::codec::messages::{DescribedGroup, JoinGroupResponse, ListedGroup, TopicResult};
 
 /// A topic and a partition.
 type Position = (String, i32);
@@ -102,9 +102,9 @@ impl Coordinator {
     }
 
     /// Creates the group of a commit that was rejected with `OFFSET_METADATA_TOO_LARGE`, as Kafka does.
-    pub(crate) fn note_refused(&self, id: &str, topics: &[TopicErrors]) {
+    pub(crate) fn note_refused(&self, id: &str, topics: &[TopicResult]) {
         let mut partitions = topics.iter().flat_map(|topic| &topic.partitions);
-        if !partitions.any(|one| one.error == ErrorCode::OffsetMetadataTooLarge) {
+        if !partitions.any(|one| one.error_code == ErrorCode::OffsetMetadataTooLarge) {
             return;
         }
         let mut state = self.state.lock();
@@ -154,7 +154,7 @@ impl Coordinator {
 
     /// Deletes the offsets of the partitions that have no error yet, except where a member subscribes to the
     /// topic. Those partitions get an error.
-    pub(crate) fn delete_offsets(&self, id: &str, topics: &mut [TopicErrors]) -> Result<(), ErrorCode> {
+    pub(crate) fn delete_offsets(&self, id: &str, topics: &mut [TopicResult]) -> Result<(), ErrorCode> {
         let mut state = self.state.lock();
         let group = state.groups.get_mut(id).ok_or(ErrorCode::GroupIdNotFound)?;
         // Only the subscriptions of consumers can be decoded.
@@ -162,14 +162,14 @@ impl Coordinator {
             return Err(ErrorCode::NonEmptyGroup);
         }
         let mut deleted = BTreeSet::new();
-        for TopicErrors { name, partitions } in topics {
-            let mut valid = partitions.iter_mut().filter(|one| one.error == ErrorCode::None).peekable();
+        for TopicResult { name, partitions } in topics {
+            let mut valid = partitions.iter_mut().filter(|one| one.error_code == ErrorCode::None).peekable();
             let is_subscribed = valid.peek().is_some() && group.is_subscribed_to(name);
             for one in valid {
                 if is_subscribed {
-                    one.error = ErrorCode::GroupSubscribedToTopic;
+                    one.error_code = ErrorCode::GroupSubscribedToTopic;
                 } else {
-                    deleted.insert((name.clone(), one.index));
+                    deleted.insert((name.clone(), one.partition_index));
                 }
             }
         }
@@ -199,22 +199,22 @@ impl Coordinator {
     /// Describes a group for `DescribeGroups`. From version 6 on, an id that is not a classic group is an
     /// error (KIP-1043).
     pub(crate) fn describe(&self, id: &str, version: i16) -> DescribedGroup {
-        let dead = DescribedGroup { state: "Dead".to_owned(), ..Default::default() };
+        let dead = DescribedGroup { group_state: "Dead".to_owned(), ..Default::default() };
         let message = match self.state.lock().groups.get(id) {
             Some(group) if version < 6 || !group.row.has_consumer_protocol => return group.describe(),
             None if version < 6 => return dead,
             Some(_) => format!("Group {id} is not a classic group."),
             None => format!("Group {id} not found."),
         };
-        DescribedGroup { error: ErrorCode::GroupIdNotFound, message: Some(message), ..dead }
+        DescribedGroup { error_code: ErrorCode::GroupIdNotFound, error_message: Some(message), ..dead }
     }
 
     pub(crate) fn list(&self) -> Vec<ListedGroup> {
         let list = |group: &Group| ListedGroup {
-            group: group.row.id.clone(),
+            group_id: group.row.id.clone(),
             protocol_type: group.row.protocol_type.clone(),
-            state: group.state().to_owned(),
-            kind: if group.row.has_consumer_protocol { "consumer" } else { "classic" }.to_owned(),
+            group_state: group.state().to_owned(),
+            group_type: if group.row.has_consumer_protocol { "consumer" } else { "classic" }.to_owned(),
         };
         self.state.lock().groups.values().map(list).collect()
     }

@@ -47,8 +47,8 @@ impl Join {
         }
         Ok(Self {
             row: member_row(&request, joiner),
-            is_new: request.member.is_empty(),
-            group: request.group,
+            is_new: request.member_id.is_empty(),
+            group: request.group_id,
             protocol_type: request.protocol_type,
             version: joiner.version,
         })
@@ -69,7 +69,7 @@ impl Join {
 fn member_row(request: &JoinGroupRequest, joiner: &Joiner) -> MemberRow {
     let client_id = &joiner.client_id[..joiner.client_id.floor_char_boundary(CLIENT_ID_BYTES_MAX)];
     let new_id = || {
-        let prefix = request.instance.as_deref().unwrap_or(client_id);
+        let prefix = request.group_instance_id.as_deref().unwrap_or(client_id);
         let suffix = format!("-{:032x}", rand::random::<u128>());
         [&prefix[..prefix.floor_char_boundary(ID_BYTES_MAX - suffix.len())], &suffix].concat()
     };
@@ -79,8 +79,8 @@ fn member_row(request: &JoinGroupRequest, joiner: &Joiner) -> MemberRow {
         metadata: Bytes::copy_from_slice(&protocol.metadata),
     });
     MemberRow {
-        id: if request.member.is_empty() { new_id() } else { request.member.clone() },
-        instance: request.instance.clone(),
+        id: if request.member_id.is_empty() { new_id() } else { request.member_id.clone() },
+        instance: request.group_instance_id.clone(),
         client_id: client_id.to_owned(),
         client_host: joiner.client_host.clone(),
         session_timeout_ms: request.session_timeout_ms as u32,

@@ -96,7 +96,8 @@ impl Journal {
         let owner_offset =
             append(&log, ProducerSequence::new(producer_id, 0, 0), vec![owner], Vec::new(), ignores_limits)
                 .await?;
-        let (mut bodies, mut offset) = (HashMap::new(), 0);
+        let mut bodies = HashMap::new();
+        let mut offset = 0;
         while offset < owner_offset {
             let page = log.fetch(offset, 0).await?;
             offset = offset.max(page.next_offset);
@@ -110,17 +111,16 @@ impl Journal {
                 .inspect_err(|error| tracing::error!(?key, %error, "cannot decode a journal row"))
                 .ok()
         };
-        let (waiting, has_work, stored_count, is_closed) = Default::default();
         let journal = Self {
             log,
             uid,
             producer_id,
             owner_offset,
             ignores_limits,
-            waiting,
-            has_work,
-            stored_count,
-            is_closed,
+            waiting: Mutex::default(),
+            has_work: Notify::new(),
+            stored_count: watch::Sender::default(),
+            is_closed: CancellationToken::new(),
         };
         Ok((journal, bodies.into_iter().filter_map(decode).collect()))
     }
@@ -193,7 +193,8 @@ impl Journal {
     }
 
     fn take_waiting(&self, bytes_max: usize) -> Vec<Message> {
-        let (mut waiting, mut bytes) = (self.waiting.lock(), 0);
+        let mut waiting = self.waiting.lock();
+        let mut bytes = 0;
         let fitting = waiting.messages.iter().take(WRITE_ROWS_MAX).take_while(|message| {
             let is_first = bytes == 0;
             bytes += message.size() + ROW_OVERHEAD_BYTES;

@@ -16,7 +16,9 @@ use super::group::{Group, GroupPhase, Member, MemberClaim};
 use super::join::Join;
 use super::rows::{MemberRow, ProtocolRow};
 use crate::codec::ErrorCode;
-use crate::codec::messages::{JoinGroupResponse, JoinedMember, MemberAssignment, SyncGroupResponse};
+use crate::codec::messages::{
+    JoinGroupResponse, JoinGroupResponseMember, SyncGroupRequestAssignment, SyncGroupResponse,
+};
 use crate::config::Settings;
 use crate::limits::{MEMBER_BYTES_MAX, MEMBERS_MAX};
 
@@ -65,7 +67,7 @@ impl Group {
                 let skips_assignment = is_new && can_skip_assignment && id == self.row.leader;
                 let leader = if skips_assignment { id.clone() } else { earlier_leader };
                 return Ok(at_once(JoinGroupResponse {
-                    skips_assignment,
+                    skip_assignment: skips_assignment,
                     ..self.join_response(&id, leader)
                 }));
             }
@@ -89,7 +91,11 @@ impl Group {
             return Err(ErrorCode::GroupMaxSizeReached);
         }
         self.offered_ids.insert(row.id.clone(), now + Duration::from_millis(row.session_timeout_ms.into()));
-        Ok(JoinGroupResponse { error: ErrorCode::MemberIdRequired, member: row.id, ..Default::default() })
+        Ok(JoinGroupResponse {
+            error_code: ErrorCode::MemberIdRequired,
+            member_id: row.id,
+            ..Default::default()
+        })
     }
 
     /// Removes the member's id from the pending ids, and returns whether it was one of them.
@@ -101,13 +107,14 @@ impl Group {
         &mut self,
         claim: MemberClaim<'_>,
         [protocol_type, protocol]: [Option<String>; 2],
-        assignments: Vec<MemberAssignment>,
+        assignments: Vec<SyncGroupRequestAssignment>,
         now: Instant,
     ) -> Result<oneshot::Receiver<SyncGroupResponse>, ErrorCode> {
         if !self.consumers.is_empty() {
             return self.sync_mixed(claim, protocol_type, protocol, now).map(at_once);
         }
-        let (phase, (held, response)) = (self.phase, oneshot::channel());
+        let phase = self.phase;
+        let (held, response) = oneshot::channel();
         let is_other_protocol = protocol_type.is_some_and(|named| named != self.row.protocol_type)
             || protocol.is_some_and(|named| named != self.row.protocol);
         let member = self.hear(claim, now)?;
@@ -120,12 +127,13 @@ impl Group {
         member.held_sync = Some(held);
         member.sync_due = None;
         if phase != GroupPhase::Stable && claim.member == self.row.leader {
-            for MemberAssignment { member, assignment } in assignments {
+            for SyncGroupRequestAssignment { member_id: member, assignment } in assignments {
                 if let Some(member) = self.members.get_mut(&member) {
                     member.row.assignment = Bytes::copy_from_slice(&assignment);
                 }
             }
-            (self.phase, self.is_changed) = (GroupPhase::Stable, true);
+            self.phase = GroupPhase::Stable;
+            self.is_changed = true;
         }
         if self.phase == GroupPhase::Stable {
             for member in self.members.values_mut() {
@@ -133,7 +141,7 @@ impl Group {
                     member.heard_at = now;
                     let _ = held.send(SyncGroupResponse {
                         protocol_type: Some(self.row.protocol_type.clone()),
-                        protocol: Some(self.row.protocol.clone()),
+                        protocol_name: Some(self.row.protocol.clone()),
                         assignment: member.row.assignment.clone(),
                         ..Default::default()
                     });
@@ -235,8 +243,10 @@ impl Group {
             member.sync_due = None;
             if let Some(held) = member.held_sync.take() {
                 member.heard_at = now;
-                let _ = held
-                    .send(SyncGroupResponse { error: ErrorCode::RebalanceInProgress, ..Default::default() });
+                let _ = held.send(SyncGroupResponse {
+                    error_code: ErrorCode::RebalanceInProgress,
+                    ..Default::default()
+                });
             }
         }
         self.phase = GroupPhase::Joining {
@@ -267,7 +277,8 @@ impl Group {
         self.row.protocol = self.choose_protocol();
         self.row.leader = leader.unwrap_or_default();
         if self.members.is_empty() {
-            (self.phase, self.is_changed) = (GroupPhase::Empty, true);
+            self.phase = GroupPhase::Empty;
+            self.is_changed = true;
             return;
         }
         let deadline = now + self.rebalance_timeout();
@@ -311,18 +322,19 @@ impl Group {
 
     fn join_response(&self, id: &str, leader: String) -> JoinGroupResponse {
         let protocol = self.row.protocol.clone();
-        let members = self.members.values().filter(|_| id == leader).map(|member| JoinedMember {
-            member: member.row.id.clone(),
-            instance: member.row.instance.clone(),
+        let members = self.members.values().filter(|_| id == leader).map(|member| JoinGroupResponseMember {
+            member_id: member.row.id.clone(),
+            group_instance_id: member.row.instance.clone(),
             metadata: member.metadata(&protocol).cloned().unwrap_or_default(),
         });
-        let (members, generation) = (members.collect(), self.row.generation);
+        let members = members.collect();
+        let generation = self.row.generation;
         JoinGroupResponse {
-            generation,
+            generation_id: generation,
             protocol_type: Some(self.row.protocol_type.clone()),
-            protocol: Some(protocol),
+            protocol_name: Some(protocol),
             leader,
-            member: id.to_owned(),
+            member_id: id.to_owned(),
             members,
             ..Default::default()
         }

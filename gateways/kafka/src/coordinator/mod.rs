@@ -226,7 +226,8 @@ impl Coordinator {
 
 impl CoordinatorState {
     fn from_rows(rows: Vec<Row>) -> Self {
-        let (mut state, now) = (Self::default(), Instant::now());
+        let mut state = Self::default();
+        let now = Instant::now();
         for row in rows {
             if let Some(row) = row.group {
                 state.group(&row.id.clone()).restore(row, now);

@@ -68,7 +68,7 @@ impl GroupSnapshot {
         let consumers = described.members.iter().filter(|_| described.protocol_type == PROTOCOL_TYPE);
         for (position, member) in consumers.enumerate() {
             for (topic, partitions) in
-                ClassicAssignment::read(&member.assignment).unwrap_or_default().partitions
+                ClassicAssignment::read(&member.member_assignment).unwrap_or_default().partitions
             {
                 let owned = partitions.into_iter().map(|partition| (partition, vec![position]));
                 topics.entry(topic).or_default().owners.extend(owned);

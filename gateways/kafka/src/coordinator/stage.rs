@@ -64,10 +64,7 @@ pub(crate) fn check_fits(topic: &KafkaTopic, one: &CheckedBatch) -> Result<(), R
         return Err(Refusal::new(ErrorCode::MessageTooLarge, message));
     }
     if topic.is_native && one.summary.opened_bytes > topic.configs.batch_bytes_max() {
-        return Err(Refusal::new(
-            ErrorCode::MessageTooLarge,
-            "the batch is too large after decompression",
-        ));
+        return Err(Refusal::new(ErrorCode::MessageTooLarge, "the batch is too large after decompression"));
     }
     Ok(())
 }
@@ -170,7 +167,8 @@ async fn carry_to(
 
 fn read_staged(staged: &FetchedMessage) -> Option<(StagedFor, RecordBatch)> {
     let header = |name| str::from_utf8(staged.message.headers.get(name)?).ok();
-    let (topic_id, partition) = (header("topic-id")?.parse().ok()?, header("partition")?.parse().ok()?);
+    let topic_id = header("topic-id")?.parse().ok()?;
+    let partition = header("partition")?.parse().ok()?;
     Some((StagedFor { topic: header("topic")?.to_owned(), topic_id, partition }, whole_batch(staged)?))
 }
 

@@ -99,7 +99,7 @@ impl FetchSessions {
         let is_incremental = context.ranks.is_some();
         match cache.by_id.get_mut(&context.session_id).filter(|_| !context.superseded.is_cancelled()) {
             Some(session) => {
-                session.partitions.note_response(&mut response.topics, is_incremental);
+                session.partitions.note_response(&mut response.responses, is_incremental);
                 response.session_id = context.session_id;
                 Ok(())
             }
@@ -150,7 +150,7 @@ impl FetchSessionCache {
         let is_bounded = bytes_of(&request.topics) <= FETCH_SESSION_BYTES_MAX;
         if is_bounded {
             session.partitions.update(&request.topics);
-            session.partitions.forget(&request.forgotten);
+            session.partitions.forget(&request.forgotten_topics_data);
             session.bytes = session.partitions.bytes();
         }
         if !is_bounded || !self.make_room(session.bytes) {
@@ -224,8 +224,9 @@ mod tests {
         (session_id, session_epoch): (i32, i32),
         indexes: std::ops::Range<i32>,
     ) -> Result<i32, ErrorCode> {
-        let partitions = indexes.map(|index| FetchPartition { index, ..Default::default() }).collect();
-        let topics = vec![FetchTopic { name: "t".into(), id: 0, partitions }];
+        let partitions =
+            indexes.map(|index| FetchPartition { partition: index, ..Default::default() }).collect();
+        let topics = vec![FetchTopic { topic: "t".into(), topic_id: 0, partitions }];
         let mut request = FetchRequest { session_id, session_epoch, topics, ..Default::default() };
         Ok(sessions.begin(Some(caller), false, &mut request)?.map_or(0, |context| context.session_id))
     }

@@ -42,20 +42,20 @@ impl CachedPartitions {
     /// Adds partitions, or updates their fetch offsets and size limits.
     pub(super) fn update(&mut self, topics: &[FetchTopic]) {
         for topic in topics.iter().filter(|topic| !topic.partitions.is_empty()) {
-            let partitions = self.topics.entry((topic.id, topic.name.clone())).or_default();
+            let partitions = self.topics.entry((topic.topic_id, topic.topic.clone())).or_default();
             for wanted in &topic.partitions {
                 self.last_rank += 1;
                 let added = CachedPartition { rank: self.last_rank, ..CachedPartition::default() };
-                let cached = partitions.entry(wanted.index).or_insert(added);
-                cached.offset = wanted.offset;
-                cached.bytes_max = wanted.bytes_max;
+                let cached = partitions.entry(wanted.partition).or_insert(added);
+                cached.offset = wanted.fetch_offset;
+                cached.bytes_max = wanted.partition_max_bytes;
             }
         }
     }
 
     pub(super) fn forget(&mut self, topics: &[ForgottenTopic]) {
         for topic in topics {
-            let key = (topic.id, topic.name.clone());
+            let key = (topic.topic_id, topic.topic.clone());
             let Some(partitions) = self.topics.get_mut(&key) else { continue };
             for index in &topic.partitions {
                 partitions.remove(index);
@@ -71,12 +71,12 @@ impl CachedPartitions {
         let mut topics = Vec::with_capacity(self.topics.len());
         for ((id, name), partitions) in &self.topics {
             let partitions = partitions.iter().map(|(index, cached)| FetchPartition {
-                index: *index,
-                offset: cached.offset,
-                bytes_max: cached.bytes_max,
+                partition: *index,
+                fetch_offset: cached.offset,
+                partition_max_bytes: cached.bytes_max,
                 ..FetchPartition::default()
             });
-            topics.push(FetchTopic { name: name.clone(), id: *id, partitions: partitions.collect() });
+            topics.push(FetchTopic { topic: name.clone(), topic_id: *id, partitions: partitions.collect() });
         }
         topics
     }
@@ -87,16 +87,18 @@ impl CachedPartitions {
     }
 
     /// Records what a response reports. Removes the unchanged partitions from an incremental response.
-    pub(super) fn note_response(&mut self, topics: &mut Vec<FetchedTopic>, is_incremental: bool) {
+    pub(super) fn note_response(&mut self, topics: &mut Vec<FetchableTopicResponse>, is_incremental: bool) {
         let all = || topics.iter().flat_map(|topic| &topic.partitions);
         let is_stalled = all().any(is_unread) && all().all(|one| one.records.is_empty());
         for topic in topics.iter_mut() {
-            let Some(partitions) = self.topics.get_mut(&(topic.id, topic.name.clone())) else { continue };
+            let Some(partitions) = self.topics.get_mut(&(topic.topic_id, topic.topic.clone())) else {
+                continue;
+            };
             topic.partitions.retain(|fetched| {
-                let Some(cached) = partitions.get_mut(&fetched.index) else { return true };
+                let Some(cached) = partitions.get_mut(&fetched.partition_index) else { return true };
                 let has_records = !fetched.records.is_empty();
                 // Partitions that use up a fetch's time, as leaderless ones do, must not stay in front.
-                let has_failed = fetched.error != ErrorCode::None;
+                let has_failed = fetched.error_code != ErrorCode::None;
                 if has_records || has_failed || (is_stalled && !is_unread(fetched)) {
                     self.last_rank += 1;
                     cached.rank = self.last_rank;
@@ -110,24 +112,24 @@ impl CachedPartitions {
 
 impl CachedPartition {
     /// Records a partition's state, and returns whether its error or its offsets must be reported.
-    fn note_state(&mut self, fetched: &FetchedPartition) -> bool {
-        if fetched.error != ErrorCode::None {
+    fn note_state(&mut self, fetched: &FetchPartitionData) -> bool {
+        if fetched.error_code != ErrorCode::None {
             // The consumer must also learn when the error has ended.
             self.reported = None;
             return true;
         }
-        let bounds = [fetched.start_offset, fetched.last_stable_offset, fetched.high_watermark];
+        let bounds = [fetched.log_start_offset, fetched.last_stable_offset, fetched.high_watermark];
         !is_unread(fetched) && self.reported.replace(bounds) != Some(bounds)
     }
 }
 
 /// An upper bound on what these partitions add to [`CachedPartitions::bytes`].
 pub(super) fn bytes_of(topics: &[FetchTopic]) -> usize {
-    topics.iter().map(|topic| topic_bytes(&topic.name, topic.partitions.len())).sum()
+    topics.iter().map(|topic| topic_bytes(&topic.topic, topic.partitions.len())).sum()
 }
 
-fn is_unread(fetched: &FetchedPartition) -> bool {
-    fetched.error == ErrorCode::None && fetched.high_watermark == UNKNOWN_OFFSET
+fn is_unread(fetched: &FetchPartitionData) -> bool {
+    fetched.error_code == ErrorCode::None && fetched.high_watermark == UNKNOWN_OFFSET
 }
 
 fn topic_bytes(name: &str, partition_count: usize) -> usize {
@@ -142,12 +144,13 @@ mod tests {
     fn a_partition_that_was_not_reached_is_left_out_and_comes_first_next_time() {
         for (error, high_watermark) in [(ErrorCode::NotLeaderOrFollower, -1), (ErrorCode::None, 0)] {
             let mut cached = CachedPartitions::default();
-            let partitions = (0..2).map(|index| FetchPartition { index, ..Default::default() }).collect();
+            let partitions =
+                (0..2).map(|index| FetchPartition { partition: index, ..Default::default() }).collect();
             cached.update(&[FetchTopic { partitions, ..Default::default() }]);
-            let slow = FetchedPartition { error, high_watermark, ..Default::default() };
-            let unread = FetchedPartition { index: 1, ..Default::default() };
+            let slow = FetchPartitionData { error_code: error, high_watermark, ..Default::default() };
+            let unread = FetchPartitionData { partition_index: 1, ..Default::default() };
             let mut topics =
-                vec![FetchedTopic { partitions: vec![slow.clone(), unread], ..Default::default() }];
+                vec![FetchableTopicResponse { partitions: vec![slow.clone(), unread], ..Default::default() }];
             cached.note_response(&mut topics, true);
             assert_eq!(topics[0].partitions, [slow]);
             assert_eq!(cached.ranks(), [[3, 2]]);

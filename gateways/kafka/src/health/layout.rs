@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::shards::{ClusterHealth, ShardHealth};
 use crate::brokers::BrokerView;
 use crate::codec::ErrorCode;
-use crate::codec::messages::PartitionMetadata;
+use crate::codec::messages::MetadataResponsePartition;
 use crate::connection::Session;
 use crate::topics::KafkaTopic;
 
@@ -43,7 +43,7 @@ impl Layout {
         shard.and_then(|shard| self.health.shards.get(shard)).unwrap_or(&self.worst)
     }
 
-    pub(crate) fn partition(&self, topic: &KafkaTopic, index: i32) -> PartitionMetadata {
+    pub(crate) fn partition(&self, topic: &KafkaTopic, index: i32) -> MetadataResponsePartition {
         let shard = self.shard(topic, index);
         let (error, leader) = if shard.is_unavailable {
             (ErrorCode::LeaderNotAvailable, -1)
@@ -56,12 +56,12 @@ impl Layout {
             let (lower, rest) = nodes.split_at(nodes.partition_point(|node| *node < leader));
             [rest, lower].concat()
         };
-        PartitionMetadata {
-            error,
-            index,
-            leader,
-            replicas: from_leader(&shard.replicas),
-            in_sync_replicas: from_leader(&shard.in_sync),
+        MetadataResponsePartition {
+            error_code: error,
+            partition_index: index,
+            leader_id: leader,
+            replica_nodes: from_leader(&shard.replicas),
+            isr_nodes: from_leader(&shard.in_sync),
             offline_replicas: shard.offline.clone(),
             ..Default::default()
         }

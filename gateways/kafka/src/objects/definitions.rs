@@ -14,7 +14,7 @@ use crate::api::configs::{check_manages, replaced, warn_of_unmet};
 use crate::api::in_order;
 use crate::api::topics::create_one;
 use crate::codec::ErrorCode;
-use crate::codec::messages::NewTopic;
+use crate::codec::messages::CreatableTopic;
 use crate::connection::Session;
 use crate::error::Refusal;
 use crate::topics::configs::TopicConfigs;
@@ -64,7 +64,8 @@ pub(super) async fn apply(
     definition: &Definition,
     is_dry_run: bool,
 ) -> Result<Change, ObjectError> {
-    let (gateway, name) = (&session.gateway, &definition.name);
+    let gateway = &session.gateway;
+    let name = &definition.name;
     let spec = TopicSpec::parse(&definition.spec)?;
     let current = match session.if_visible(name, gateway.topics.read_settled(name).await) {
         Err(refusal) if refusal.code == ErrorCode::UnknownTopicOrPartition => None,
@@ -80,8 +81,12 @@ pub(super) async fn apply(
     let change = if let Some(topic) = current {
         update(session, &topic, &spec, is_dry_run).await?
     } else {
-        let wanted =
-            NewTopic { name: name.clone(), partitions, configs: spec.configs.clone(), ..Default::default() };
+        let wanted = CreatableTopic {
+            name: name.clone(),
+            num_partitions: partitions,
+            configs: spec.configs.clone(),
+            ..Default::default()
+        };
         create_one(session, &wanted, is_dry_run).await?;
         if !is_dry_run && !spec.inherited.is_empty() {
             let defaults = gateway.settings.with_defaults(TopicConfigs::default());

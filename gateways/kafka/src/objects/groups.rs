@@ -81,7 +81,7 @@ pub(super) async fn describe(session: &Session, id: &ObjectId) -> Result<Detail,
     let mut detail = Detail::new(object(session, &lag, &failures))
         .with_fact("group_protocol", protocol)
         .with_fact("protocol_type", Value::text_or_empty(&group.described.protocol_type))
-        .with_fact("assignor", Value::text_or_empty(&group.described.protocol))
+        .with_fact("assignor", Value::text_or_empty(&group.described.protocol_data))
         .with_fact("generation", group.generation.max(0) as u64)
         .with_fact("coordinator", session.gateway.settings.broker_id as u64)
         .with_table(partitions(session, &lag))
@@ -203,7 +203,7 @@ fn partitions(session: &Session, lag: &GroupLag<'_>) -> Table {
         let owners: Vec<_> = one
             .owners
             .iter()
-            .map(|position| lag.group.described.members[*position].member.as_str())
+            .map(|position| lag.group.described.members[*position].member_id.as_str())
             .collect();
         vec![
             Field::new("topic", topic_link(session, one.topic)),
@@ -231,9 +231,9 @@ fn members(lag: &GroupLag<'_>) -> Table {
     }
     Table::new("Members").with_rows(members.iter().zip(owned).map(|(member, lags)| {
         vec![
-            Field::new("member", member.member.as_str()),
+            Field::new("member", member.member_id.as_str()),
             Field::new("client_name", Value::text_or_empty(&member.client_id)),
-            Field::new("instance", member.instance.as_deref().map_or(Value::Empty, Value::from)),
+            Field::new("instance", member.group_instance_id.as_deref().map_or(Value::Empty, Value::from)),
             Field::new("address", Value::text_or_empty(member.client_host.trim_start_matches('/'))),
             Field::new("partitions", Value::count_or_unknown(lag.total().map(|_| lags.len() as u64))),
             Field::new("lag", Value::count_or_unknown(lag.total().and(lags.into_iter().sum()))),

@@ -80,7 +80,8 @@ pub(super) fn parse_partitions(text: &str, partition_count: i32) -> Result<BTree
     }
     let range = |word: &str| {
         let (first, last) = word.split_once('-').unwrap_or((word, word));
-        let (first, last): (i32, i32) = (first.trim().parse().ok()?, last.trim().parse().ok()?);
+        let first: i32 = first.trim().parse().ok()?;
+        let last: i32 = last.trim().parse().ok()?;
         (first <= last && last < partition_count).then_some((first, last))
     };
     let ranges: BTreeSet<(i32, i32)> =

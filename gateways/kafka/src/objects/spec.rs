@@ -9,7 +9,7 @@ use phalanx_gateway::objects::{ObjectError, Spec};
 use serde_json::Value as Json;
 
 use crate::api::topics::check_count;
-use crate::codec::messages::ConfigValue;
+use crate::codec::messages::CreatableTopicConfig;
 
 pub(super) const PARTITIONS: &str = "partitions";
 pub(super) const CONFIGS: &str = "configs";
@@ -19,7 +19,7 @@ pub(super) const INHERITED: &str = "inherited";
 pub(super) struct TopicSpec {
     /// The partition count. `None` keeps that of an existing topic, and gives a new one the default.
     pub(super) partitions: Option<i32>,
-    pub(super) configs: Vec<ConfigValue>,
+    pub(super) configs: Vec<CreatableTopicConfig>,
     /// The names of the configs that were inherited from the gateway's defaults.
     pub(super) inherited: Vec<String>,
     /// The native settings that operators have overridden, by partition.
@@ -68,16 +68,17 @@ impl TopicSpec {
 }
 
 /// Flattens a table of configs. In TOML, an unquoted `retention.ms` is a nested table.
-fn configs_of(table: &Spec) -> Vec<ConfigValue> {
+fn configs_of(table: &Spec) -> Vec<CreatableTopicConfig> {
     let mut configs = Vec::new();
     let mut tables = vec![(String::new(), table)];
     while let Some((prefix, table)) = tables.pop() {
         for (key, value) in table {
             match value {
                 Json::Object(inner) => tables.push((format!("{prefix}{key}."), inner)),
-                _ => {
-                    configs.push(ConfigValue { name: format!("{prefix}{key}"), value: Some(text_of(value)) })
-                }
+                _ => configs.push(CreatableTopicConfig {
+                    name: format!("{prefix}{key}"),
+                    value: Some(text_of(value)),
+                }),
             }
         }
     }

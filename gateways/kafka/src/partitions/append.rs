@@ -96,7 +96,8 @@ impl CheckedBatch {
 
     pub(super) fn with_messages(&self, messages: impl IntoIterator<Item = AppendMessage>) -> AppendBatch {
         let mut batch = AppendBatch::new(messages);
-        (batch.producer, batch.resumes_producer) = (self.producer, self.resumes_producer);
+        batch.producer = self.producer;
+        batch.resumes_producer = self.resumes_producer;
         batch.ignores_limits = self.ignores_limits;
         batch.transaction = self.transaction;
         batch
@@ -116,7 +117,8 @@ pub(crate) async fn append_all(
         return vec![Err(refusal); batches.len()];
     }
     let log = client.log(to.stage.clone().unwrap_or_else(|| to.topic.log_name(to.partition)));
-    let (mut outcomes, bytes_max) = (Vec::with_capacity(batches.len()), gateway.settings.call_bytes_max());
+    let mut outcomes = Vec::with_capacity(batches.len());
+    let bytes_max = gateway.settings.call_bytes_max();
     while outcomes.len() < batches.len() {
         let rest = &batches[outcomes.len()..];
         // A retry is deduplicated only in the form of its first attempt, so a batch with parts tries both.
@@ -174,11 +176,14 @@ fn first_call(
     (messages_max, bytes_max): (usize, usize),
     size: impl Fn(&CheckedBatch) -> (usize, usize),
 ) -> &[CheckedBatch] {
-    let (mut messages, mut bytes) = (0, 0);
-    let fitting = batches.iter().take(APPEND_BATCHES_MAX).map(size).take_while(|more| {
-        (messages, bytes) = (messages + more.0, bytes + more.1);
-        messages <= messages_max && bytes <= bytes_max
-    });
+    let mut messages = 0;
+    let mut bytes = 0;
+    let fitting =
+        batches.iter().take(APPEND_BATCHES_MAX).map(size).take_while(|(more_messages, more_bytes)| {
+            messages += more_messages;
+            bytes += more_bytes;
+            messages <= messages_max && bytes <= bytes_max
+        });
     &batches[..fitting.count().max(1)]
 }
 

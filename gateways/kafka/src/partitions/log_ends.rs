@@ -51,7 +51,8 @@ impl LogEnds {
         }
         let (bounds, receiver) = watch::channel(seen);
         followed.insert(log.to_owned(), FollowedEnd { bounds: bounds.clone(), is_wanted: false });
-        let (ends, log) = (self.clone(), log.to_owned());
+        let ends = self.clone();
+        let log = log.to_owned();
         tokio::spawn(async move {
             let _followed = GaugeGuard::new(&ends.count);
             ends.shutdown.run_until_cancelled(ends.publish(&log, &bounds)).await;
@@ -65,7 +66,8 @@ impl LogEnds {
     }
 
     async fn publish(&self, name: &str, bounds: &watch::Sender<LogBounds>) {
-        let (log, mut used_at) = (self.own.log(name).uncommitted(), Instant::now());
+        let log = self.own.log(name).uncommitted();
+        let mut used_at = Instant::now();
         while used_at.elapsed() < WAIT {
             let end = bounds.borrow().end_offset;
             let Ok(current) = log.wait(end, WAIT).await else {

@@ -47,8 +47,7 @@ impl AwaitedRetries {
             Some(gap)
                 if gap.code == ErrorCode::OutOfOrderSequenceNumber && awaited.iter().any(is_earlier) =>
             {
-                *gap =
-                    Refusal::new(ErrorCode::NotEnoughReplicas, "an earlier batch must be retried first");
+                *gap = Refusal::new(ErrorCode::NotEnoughReplicas, "an earlier batch must be retried first");
             }
             Some(refusal) if is_retried(refusal.code) && awaited.len() < BATCHES_MAX => awaited.push(batch),
             Some(_) => {}

@@ -302,7 +302,13 @@ fn warn(gateway: &GatewayState, group: &str, topic: &str, refusal: &Refusal) {
     gateway.dead_letter_failures.note_failure(group, &format_args!("{topic}: {}", reason(refusal)));
     static LOG_LIMIT: LogLimit = LogLimit::new();
     if let Some(silent) = LOG_LIMIT.admit() {
-        tracing::warn!(group, topic, reason = reason(refusal), silent, "cannot write a share group's dead letters");
+        tracing::warn!(
+            group,
+            topic,
+            reason = reason(refusal),
+            silent,
+            "cannot write a share group's dead letters"
+        );
     }
 }
 

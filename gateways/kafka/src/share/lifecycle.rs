@@ -151,9 +151,13 @@ pub(crate) async fn delete_group(
 /// such a partition.
 pub(super) async fn find_lost_stores(gateway: &GatewayState, coordinator: &Coordinator) {
     for listed in coordinator.list_share_groups() {
-        for row in coordinator.share_topics(&listed.group) {
-            while let Err(refusal) = check_stores(gateway, coordinator, &listed.group, &row).await {
-                tracing::debug!(group = listed.group, ?refusal, "a share group's stores cannot be checked");
+        for row in coordinator.share_topics(&listed.group_id) {
+            while let Err(refusal) = check_stores(gateway, coordinator, &listed.group_id, &row).await {
+                tracing::debug!(
+                    group = listed.group_id,
+                    ?refusal,
+                    "a share group's stores cannot be checked"
+                );
                 sleep(CHECK_RETRY_PAUSE).await;
             }
         }
@@ -186,7 +190,7 @@ pub(super) async fn sweep(gateway: &GatewayState, coordinator: &Coordinator) {
         // A topic must be missing in two sweeps, since it is also briefly missing during a restore.
         let missing_before = std::mem::take(&mut missing);
         for listed in coordinator.list_share_groups() {
-            for row in coordinator.share_topics(&listed.group) {
+            for row in coordinator.share_topics(&listed.group_id) {
                 let id = row.id.get();
                 match gateway.topics.get(&row.name).await {
                     Ok(topic) if topic.uuid == id => continue,
@@ -194,9 +198,13 @@ pub(super) async fn sweep(gateway: &GatewayState, coordinator: &Coordinator) {
                     _ => missing.insert(id),
                 };
                 if missing_before.contains(&id) {
-                    let locked = LockedGroup::new(gateway, coordinator, &listed.group).await;
+                    let locked = LockedGroup::new(gateway, coordinator, &listed.group_id).await;
                     if let Err(refusal) = locked.delete_topic(row).await {
-                        tracing::info!(group = listed.group, ?refusal, "cannot remove a deleted topic's share state");
+                        tracing::info!(
+                            group = listed.group_id,
+                            ?refusal,
+                            "cannot remove a deleted topic's share state"
+                        );
                     }
                 }
             }

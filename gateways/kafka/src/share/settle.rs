@@ -8,7 +8,7 @@ use phalanx_client::{EndReason, Error, Id, PeekState, SettleItem, SettleOutcome}
 
 use super::partition::{Lease, SharePartition};
 use crate::codec::ErrorCode;
-use crate::codec::messages::AckBatch;
+use crate::codec::messages::AcknowledgementBatch;
 use crate::error::Refusal;
 use crate::group_configs::GroupConfig;
 
@@ -25,10 +25,10 @@ struct Ack {
 }
 
 /// Validates acknowledgement batches. `may_renew` is the request's `is_renew_ack`.
-pub(super) fn check_batches(batches: &[AckBatch], may_renew: bool) -> Result<(), Refusal> {
+pub(super) fn check_batches(batches: &[AcknowledgementBatch], may_renew: bool) -> Result<(), Refusal> {
     let type_max = if may_renew { RENEW } else { REJECT };
     let mut before = -1;
-    for AckBatch { first_offset, last_offset, types } in batches {
+    for AcknowledgementBatch { first_offset, last_offset, acknowledge_types: types } in batches {
         let is_valid = before < *first_offset
             && first_offset <= last_offset
             && (types.len() == 1 || types.len() as i64 - 1 == last_offset - first_offset)
@@ -47,11 +47,11 @@ impl SharePartition {
     pub(super) async fn acknowledge(
         &self,
         holder: Id,
-        batches: &[AckBatch],
+        batches: &[AcknowledgementBatch],
         config: &GroupConfig,
     ) -> Result<(), Refusal> {
         let invalid_state = |why: &str| Err(Refusal::new(ErrorCode::InvalidRecordState, why));
-        if !config.allows_renewal && batches.iter().any(|batch| batch.types.contains(&RENEW)) {
+        if !config.allows_renewal && batches.iter().any(|batch| batch.acknowledge_types.contains(&RENEW)) {
             return invalid_state("Renewing acquisition locks is not enabled for the group.");
         }
         self.limit_deliveries(config.delivery_count_max).await?;
@@ -110,7 +110,7 @@ impl SharePartition {
     async fn try_settle(
         &self,
         holder: Id,
-        batches: &[AckBatch],
+        batches: &[AcknowledgementBatch],
         start_offset: u64,
         config: &GroupConfig,
     ) -> Result<bool, Error> {
@@ -145,14 +145,22 @@ impl SharePartition {
         Ok(true)
     }
 
-    fn find_leases(&self, holder: Id, batches: &[AckBatch], start_offset: u64) -> Option<Vec<Ack>> {
+    fn find_leases(
+        &self,
+        holder: Id,
+        batches: &[AcknowledgementBatch],
+        start_offset: u64,
+    ) -> Option<Vec<Ack>> {
         let leases = self.leases.lock();
         let mut acks = Vec::new();
         for batch in batches {
             let first = batch.first_offset as u64;
             for offset in first.max(start_offset)..=batch.last_offset as u64 {
                 let lease = leases.get(&offset).filter(|lease| lease.holder == holder)?;
-                let kind = *batch.types.get((offset - first) as usize).or(batch.types.first())?;
+                let kind = *batch
+                    .acknowledge_types
+                    .get((offset - first) as usize)
+                    .or(batch.acknowledge_types.first())?;
                 acks.push(Ack { offset, token: lease.token, kind });
             }
         }

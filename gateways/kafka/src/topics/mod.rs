@@ -71,7 +71,7 @@ pub(crate) struct KafkaTopic {
     /// Whether the topic was created as a Phalanx topic, not through Kafka.
     pub(crate) is_native: bool,
     is_changing: bool,
-    /// See [`TopicRow::level`].
+    /// The feature level that the partitions' settings were computed for: see [`TopicRow::level`].
     level: u32,
     /// The partitions that have rejected whole batches because they have subscriptions. Whole batches are
     /// tried again when the topic is reloaded.

@@ -29,7 +29,7 @@ const FOREIGN_CLASSES: &str = "\
     Tagalog Tagbanwa Tai_Le Tai_Tham Tai_Viet Tamil Telugu Thaana Thai Tibetan Tifinagh Ugaritic Unknown \
     Vai Yi Z Zl Zp Zs";
 
-/// The error says which rule of the syntax is broken.
+/// The result of parsing. The error says which syntax rule is broken.
 type Parsed<T> = Result<T, &'static str>;
 
 struct Parser<'a> {

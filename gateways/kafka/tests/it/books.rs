@@ -14,10 +14,15 @@ use crate::support::*;
 const SAMPLE_WAIT: Duration = Duration::from_secs(25);
 
 async fn commit(client: &mut TestClient, group: &str, offset: i64) {
-    let partitions = vec![CommitPartition { offset, ..Default::default() }];
-    let topics = vec![CommitTopic { name: "t".into(), partitions }];
-    let request = OffsetCommitRequest { group: group.into(), generation: -1, topics, ..Default::default() };
-    assert_eq!(client.call(request).await.topics[0].partitions[0].error, ErrorCode::None);
+    let partitions = vec![OffsetCommitRequestPartition { committed_offset: offset, ..Default::default() }];
+    let topics = vec![OffsetCommitRequestTopic { name: "t".into(), partitions }];
+    let request = OffsetCommitRequest {
+        group_id: group.into(),
+        generation_id_or_member_epoch: -1,
+        topics,
+        ..Default::default()
+    };
+    assert_eq!(client.call(request).await.topics[0].partitions[0].error_code, ErrorCode::None);
 }
 
 /// Of ten records, one group has read two, and another five.
@@ -52,7 +57,7 @@ async fn records_that_groups_have_missed_count_once_whoever_coordinates() {
 #[tokio::test(start_paused = true)]
 async fn deleting_a_topic_discards_only_what_its_slowest_group_has_not_read() {
     let (fixture, mut client) = start().await;
-    client.call(DeleteTopicsRequest { names: vec!["t".into()], ..Default::default() }).await;
+    client.call(DeleteTopicsRequest { topic_names: vec!["t".into()], ..Default::default() }).await;
     sleep(SAMPLE_WAIT).await;
     assert_eq!(total(&fixture, EndReason::QueueDeleted).await, 8);
 }
@@ -62,7 +67,7 @@ async fn a_gap_is_booked_before_a_consumer_can_jump_over_it() {
     let (fixture, mut client) = start().await;
     remove_before(&fixture, 10).await;
     let response = client.call(fetch(&[(0, 2)], 0)).await;
-    assert_eq!(response.topics[0].partitions[0].error, ErrorCode::OffsetOutOfRange);
+    assert_eq!(response.responses[0].partitions[0].error_code, ErrorCode::OffsetOutOfRange);
     assert_eq!(total(&fixture, EndReason::Retention).await, 8);
 }
 

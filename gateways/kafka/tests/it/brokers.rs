@@ -30,7 +30,7 @@ async fn broker_count(client: &mut TestClient) -> usize {
 async fn a_silent_broker_leads_nothing_but_stays_listed_and_then_librdkafka_is_made_to_ask() {
     let (mut broker, native) = start_node().await;
     let mut client = start(&native, 1).await.connect();
-    client.call(ApiVersionsRequest { software_name: "librdkafka".into(), ..Default::default() }).await;
+    client.call(ApiVersionsRequest { client_software_name: "librdkafka".into(), ..Default::default() }).await;
     client.create("t", 1, &[]).await;
     let other = native.consumer(ELECTION).name("2 other 9092").open().await.unwrap();
     broker.crash().await;
@@ -39,11 +39,11 @@ async fn a_silent_broker_leads_nothing_but_stays_listed_and_then_librdkafka_is_m
     broker.restart().await.unwrap();
     sleep(Duration::from_secs(5)).await;
     assert_eq!(broker_count(&mut client).await, 2);
-    assert_eq!(client.metadata("t", 0).await.partitions[0].leader, 1);
+    assert_eq!(client.metadata("t", 0).await.partitions[0].leader_id, 1);
     assert_eq!(client.read(0).await, []);
     sleep(Duration::from_secs(10)).await;
     for error in [ErrorCode::NotLeaderOrFollower, ErrorCode::None] {
-        assert_eq!(client.call(fetch(&[(0, 0)], 0)).await.topics[0].partitions[0].error, error);
+        assert_eq!(client.call(fetch(&[(0, 0)], 0)).await.responses[0].partitions[0].error_code, error);
     }
     assert_eq!(broker_count(&mut client).await, 1);
 }
@@ -89,9 +89,9 @@ async fn a_retiring_gateway_sends_its_clients_to_another_one_unless_it_is_the_la
         gateway.retire();
         sleep(Duration::from_secs(2)).await;
         let mut client = gateway.connect();
-        assert_eq!(client.metadata("t", 0).await.partitions[0].leader, 2);
-        assert_eq!(client.call(MetadataRequest::default()).await.controller, 2);
-        assert_eq!(client.call(fetch(&[(0, 0)], 0)).await.topics[0].partitions[0].error, error);
+        assert_eq!(client.metadata("t", 0).await.partitions[0].leader_id, 2);
+        assert_eq!(client.call(MetadataRequest::default()).await.controller_id, 2);
+        assert_eq!(client.call(fetch(&[(0, 0)], 0)).await.responses[0].partitions[0].error_code, error);
     }
 }
 
@@ -101,12 +101,12 @@ async fn a_node_without_a_gateway_is_the_replica_and_another_broker_leads() {
     let mut client = start(&native, 2).await.connect();
     client.create("t", 1, &[]).await;
     let partition = client.metadata("t", 0).await.partitions.remove(0);
-    assert_eq!(partition.leader, 2);
-    assert_eq!(partition.replicas, [1]);
-    assert_eq!(partition.in_sync_replicas, [1]);
+    assert_eq!(partition.leader_id, 2);
+    assert_eq!(partition.replica_nodes, [1]);
+    assert_eq!(partition.isr_nodes, [1]);
     let oldest = client.call_in(0, MetadataRequest::default()).await;
-    assert!(oldest.topics[0].partitions[0].replicas.is_empty());
-    assert!(client.call(DescribeLogDirsRequest::default()).await.dirs[0].topics.is_empty());
+    assert!(oldest.topics[0].partitions[0].replica_nodes.is_empty());
+    assert!(client.call(DescribeLogDirsRequest::default()).await.results[0].topics.is_empty());
 }
 
 #[tokio::test(start_paused = true)]
@@ -116,7 +116,7 @@ async fn a_broker_serves_a_partition_that_another_leads() {
     let mut client = start(&native, 2).await.connect();
     client.create("t", 1, &[]).await;
     sleep(Duration::from_secs(15)).await;
-    assert_eq!(client.metadata("t", 0).await.partitions[0].leader, 1);
+    assert_eq!(client.metadata("t", 0).await.partitions[0].leader_id, 1);
     assert_eq!(client.produce(batch(&["a"])).await, Ok(0));
     assert_eq!(client.read(0).await, log(&["a"]));
 }

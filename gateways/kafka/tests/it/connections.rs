@@ -34,7 +34,10 @@ async fn an_unknown_version_of_api_versions_is_answered_in_version_0() {
     let (_fixture, mut client) = Fixture::start(&[]).await;
     client.socket.write_all(&encode_request(9, 1, "", &ApiVersionsRequest::default())).await.unwrap();
     let (_, response) = decode_response::<ApiVersionsRequest>(0, client.frame().await.unwrap()).unwrap();
-    assert_eq!((response.error, response.apis.len()), (ErrorCode::UnsupportedVersion, ApiKey::ALL.len()));
+    assert_eq!(
+        (response.error_code, response.api_keys.len()),
+        (ErrorCode::UnsupportedVersion, ApiKey::ALL.len())
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -59,16 +62,16 @@ async fn with_access_rules_nothing_but_the_login_is_answered_before_it() {
     let (fixture, _client) = Fixture::start(&[]).await;
     let gateway = TestGateway::start(&fixture.native, alone(), NoUsers);
     let mut client = gateway.connect();
-    assert_eq!(client.call(ApiVersionsRequest::default()).await.error, ErrorCode::None);
+    assert_eq!(client.call(ApiVersionsRequest::default()).await.error_code, ErrorCode::None);
     client.send(MetadataRequest::default()).await;
     assert_eq!(client.frame().await, None);
 
     let mut client = gateway.connect();
     let handshake = |mechanism: &str| SaslHandshakeRequest { mechanism: mechanism.into() };
-    assert_eq!(client.call(handshake("GSSAPI")).await.error, ErrorCode::UnsupportedSaslMechanism);
-    assert_eq!(client.call(handshake("PLAIN")).await.error, ErrorCode::None);
-    let refused = client.call(SaslAuthenticateRequest { token: "\0ann\0guess".into() }).await;
-    assert_eq!((refused.error, client.frame().await), (ErrorCode::SaslAuthenticationFailed, None));
+    assert_eq!(client.call(handshake("GSSAPI")).await.error_code, ErrorCode::UnsupportedSaslMechanism);
+    assert_eq!(client.call(handshake("PLAIN")).await.error_code, ErrorCode::None);
+    let refused = client.call(SaslAuthenticateRequest { auth_bytes: "\0ann\0guess".into() }).await;
+    assert_eq!((refused.error_code, client.frame().await), (ErrorCode::SaslAuthenticationFailed, None));
 }
 
 #[tokio::test(start_paused = true)]
@@ -87,8 +90,8 @@ async fn a_connection_outlasts_its_token_only_by_a_new_one_of_the_same_caller() 
     let log_in = async |client: &mut TestClient, token: &str| {
         client.call(SaslHandshakeRequest { mechanism: "OAUTHBEARER".into() }).await;
         let token = format!("n,,\x01auth=Bearer {token}\x01\x01").into();
-        let response = client.call(SaslAuthenticateRequest { token }).await;
-        outcome(response.error, response.lifetime_ms as u128)
+        let response = client.call(SaslAuthenticateRequest { auth_bytes: token }).await;
+        outcome(response.error_code, response.session_lifetime_ms as u128)
     };
     for last in [None, Some("token:bob"), Some("guess")] {
         let mut client = gateway.connect();
@@ -107,13 +110,13 @@ async fn a_connection_outlasts_its_token_only_by_a_new_one_of_the_same_caller() 
 #[tokio::test(start_paused = true)]
 async fn an_anonymous_client_without_rights_cannot_find_a_topic_by_half_its_id() {
     let (fixture, mut owner) = Fixture::start(&[]).await;
-    let id = owner.metadata("t", 0).await.id;
+    let id = owner.metadata("t", 0).await.topic_id;
     let mut settings = alone();
     settings.allows_anonymous = true;
     let mut client = TestGateway::start(&fixture.native, settings, NoUsers).connect();
-    assert_eq!(client.metadata("", id).await.error, ErrorCode::TopicAuthorizationFailed);
+    assert_eq!(client.metadata("", id).await.error_code, ErrorCode::TopicAuthorizationFailed);
     for guess in [id ^ 1, id ^ 1 << 100] {
-        assert_eq!(client.metadata("", guess).await.error, ErrorCode::UnknownTopicId);
+        assert_eq!(client.metadata("", guess).await.error_code, ErrorCode::UnknownTopicId);
     }
 }
 
@@ -125,7 +128,7 @@ async fn clients_that_do_not_read_hold_one_large_batch_at_a_time_and_make_way_fo
     settings.memory = phalanx_gateway::MemoryBudget::new(1 << 20).share("kafka");
     let gateway = TestGateway::start(&fixture.native, settings, phalanx_gateway::OpenDirectory);
     let mut request = fetch(&[(0, 0)], 0);
-    request.bytes_max = 1;
+    request.max_bytes = 1;
     let mut stalled = [(); 3].map(|()| gateway.connect());
     for client in &mut stalled {
         client.send(request.clone()).await;
@@ -134,5 +137,5 @@ async fn clients_that_do_not_read_hold_one_large_batch_at_a_time_and_make_way_fo
     assert_eq!(gateway.metric("phalanx_kafka_memory_bytes{pool=\"responses\"}") / 500_000, 1);
     let response =
         tokio::time::timeout(Duration::from_secs(20), gateway.connect().call(request)).await.unwrap();
-    assert!(response.topics[0].partitions[0].records.len() > 500_000);
+    assert!(response.responses[0].partitions[0].records.len() > 500_000);
 }

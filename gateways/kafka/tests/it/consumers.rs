@@ -13,15 +13,15 @@ use crate::transactions::TestProducer;
 
 /// A member of the group `g`, as its next heartbeat.
 #[derive(Clone)]
-pub struct TestConsumer(pub ConsumerHeartbeatRequest);
+pub struct TestConsumer(pub ConsumerGroupHeartbeatRequest);
 
 impl TestConsumer {
     pub fn new(id: &str) -> Self {
-        Self(ConsumerHeartbeatRequest {
-            group: "g".into(),
-            member: id.into(),
+        Self(ConsumerGroupHeartbeatRequest {
+            group_id: "g".into(),
+            member_id: id.into(),
             rebalance_timeout_ms: 10_000,
-            topics: Some(vec!["t".into()]),
+            subscribed_topic_names: Some(vec!["t".into()]),
             ..Default::default()
         })
     }
@@ -29,13 +29,13 @@ impl TestConsumer {
     /// Takes its assignment at once, and returns how many partitions that has.
     pub async fn beat(&mut self, client: &mut TestClient) -> Result<usize, ErrorCode> {
         let response = client.call(self.0.clone()).await;
-        self.0.epoch = outcome(response.error, response.epoch)?;
-        self.0.owned = response.assignment.map(|assignment| assignment.topics);
+        self.0.member_epoch = outcome(response.error_code, response.member_epoch)?;
+        self.0.topic_partitions = response.assignment.map(|assignment| assignment.topic_partitions);
         Ok(self.owned().len())
     }
 
     pub fn owned(&self) -> Vec<i32> {
-        self.0.owned.iter().flatten().flat_map(|topic| topic.partitions.clone()).collect()
+        self.0.topic_partitions.iter().flatten().flat_map(|topic| topic.partitions.clone()).collect()
     }
 
     pub async fn commit(&self, client: &mut TestClient) -> ErrorCode {
@@ -43,19 +43,24 @@ impl TestConsumer {
     }
 
     async fn commit_to(&self, client: &mut TestClient, index: i32) -> ErrorCode {
-        let topics = vec![CommitTopic {
+        let topics = vec![OffsetCommitRequestTopic {
             name: "t".into(),
-            partitions: vec![CommitPartition { index, ..Default::default() }],
+            partitions: vec![OffsetCommitRequestPartition { partition_index: index, ..Default::default() }],
         }];
-        let (member, generation) = (self.0.member.clone(), self.0.epoch);
-        let request =
-            OffsetCommitRequest { group: "g".into(), member, generation, topics, ..Default::default() };
-        client.call(request).await.topics[0].partitions[0].error
+        let (member, generation) = (self.0.member_id.clone(), self.0.member_epoch);
+        let request = OffsetCommitRequest {
+            group_id: "g".into(),
+            member_id: member,
+            generation_id_or_member_epoch: generation,
+            topics,
+            ..Default::default()
+        };
+        client.call(request).await.topics[0].partitions[0].error_code
     }
 }
 
 pub async fn grow(client: &mut TestClient, count: i32) {
-    let topics = vec![NewPartitions { name: "t".into(), count, assignments: None }];
+    let topics = vec![CreatePartitionsTopic { name: "t".into(), count, assignments: None }];
     client.call(CreatePartitionsRequest { topics, ..Default::default() }).await;
 }
 
@@ -64,7 +69,7 @@ async fn a_partition_moves_only_after_its_owner_has_given_it_up_also_at_the_next
     let (fixture, mut client) = Fixture::start(&[]).await;
     let [mut first, mut second] = ["a", "b"].map(TestConsumer::new);
     assert_eq!(first.beat(&mut client).await, Ok(2));
-    let short = ConsumerHeartbeatRequest { rebalance_timeout_ms: -1, ..first.0.clone() };
+    let short = ConsumerGroupHeartbeatRequest { rebalance_timeout_ms: -1, ..first.0.clone() };
     assert_eq!(client.call(short).await.assignment, None, "what has not changed is not repeated");
     let mut stale = first.clone();
     assert_eq!(second.beat(&mut client).await, Ok(0));
@@ -77,7 +82,7 @@ async fn a_partition_moves_only_after_its_owner_has_given_it_up_also_at_the_next
     let moved = second.owned()[0];
     assert_eq!(stale.commit_to(client, moved).await, ErrorCode::StaleMemberEpoch);
     assert_eq!(stale.beat(client).await, Err(ErrorCode::FencedMemberEpoch));
-    client.call(ConsumerHeartbeatRequest { epoch: -1, ..second.0 }).await;
+    client.call(ConsumerGroupHeartbeatRequest { member_epoch: -1, ..second.0 }).await;
     assert_eq!(first.beat(client).await, Ok(2));
     assert_eq!(
         stale.commit_to(client, moved).await,
@@ -98,25 +103,28 @@ async fn a_transaction_takes_offsets_with_any_epoch_since_the_member_got_the_par
     let mut producer = TestProducer::init(successor.connect()).await;
     producer.begin().await;
     for (generation, index, error) in [
-        (member.0.epoch - 1, 0, ErrorCode::None),
-        (member.0.epoch - 1, 2, ErrorCode::IllegalGeneration),
-        (member.0.epoch + 1, 0, ErrorCode::IllegalGeneration),
-        (member.0.epoch, 2, ErrorCode::None),
+        (member.0.member_epoch - 1, 0, ErrorCode::None),
+        (member.0.member_epoch - 1, 2, ErrorCode::IllegalGeneration),
+        (member.0.member_epoch + 1, 0, ErrorCode::IllegalGeneration),
+        (member.0.member_epoch, 2, ErrorCode::None),
     ] {
-        let topics = vec![TxnCommitTopic {
+        let topics = vec![TxnOffsetCommitRequestTopic {
             name: "t".into(),
-            partitions: vec![TxnCommitPartition { index, ..Default::default() }],
+            partitions: vec![TxnOffsetCommitRequestPartition {
+                partition_index: index,
+                ..Default::default()
+            }],
         }];
         let request = TxnOffsetCommitRequest {
             transactional_id: "x".into(),
             producer_id: producer.producer_id,
-            group: "g".into(),
-            member: "a".into(),
-            generation,
+            group_id: "g".into(),
+            member_id: "a".into(),
+            generation_id_or_member_epoch: generation,
             topics,
             ..Default::default()
         };
-        assert_eq!(client.call(request).await.topics[0].partitions[0].error, error);
+        assert_eq!(client.call(request).await.topics[0].partitions[0].error_code, error);
     }
 }
 
@@ -139,19 +147,19 @@ async fn a_member_that_keeps_a_partition_too_long_or_is_silent_is_removed() {
 async fn a_static_member_gets_the_partitions_of_its_earlier_life_once_that_has_left() {
     let (_fixture, ref mut client) = Fixture::start(&[]).await;
     let [mut old, mut new, mut other] = ["a", "c", "b"].map(TestConsumer::new);
-    (old.0.instance, new.0.instance) = (Some("i".into()), Some("i".into()));
+    (old.0.instance_id, new.0.instance_id) = (Some("i".into()), Some("i".into()));
     for _ in 0..3 {
         old.beat(client).await.unwrap();
         other.beat(client).await.unwrap();
     }
     assert_eq!(new.beat(client).await, Err(ErrorCode::UnreleasedInstanceId));
-    client.call(ConsumerHeartbeatRequest { epoch: -2, ..old.0.clone() }).await;
+    client.call(ConsumerGroupHeartbeatRequest { member_epoch: -2, ..old.0.clone() }).await;
     assert_eq!([other.beat(client).await, new.beat(client).await], [Ok(1); 2]);
-    assert_eq!((new.owned(), new.0.epoch), (old.owned(), old.0.epoch));
+    assert_eq!((new.owned(), new.0.member_epoch), (old.owned(), old.0.member_epoch));
     assert_eq!(old.beat(client).await, Err(ErrorCode::FencedInstanceId));
 
-    let members = vec![LeavingMember { instance: Some("i".into()), ..Default::default() }];
-    client.call(LeaveGroupRequest { group: "g".into(), members, ..Default::default() }).await;
+    let members = vec![MemberIdentity { group_instance_id: Some("i".into()), ..Default::default() }];
+    client.call(LeaveGroupRequest { group_id: "g".into(), members, ..Default::default() }).await;
     assert_eq!(other.beat(client).await, Ok(2), "a tool can remove a static member");
 }
 
@@ -159,11 +167,11 @@ async fn a_static_member_gets_the_partitions_of_its_earlier_life_once_that_has_l
 async fn a_pattern_follows_the_topics_whose_whole_names_match() {
     let (_fixture, ref mut client) = Fixture::start(&[]).await;
     let mut member = TestConsumer::new("a");
-    (member.0.topics, member.0.pattern) = (None, Some("[".into()));
+    (member.0.subscribed_topic_names, member.0.subscribed_topic_regex) = (None, Some("[".into()));
     assert_eq!(member.beat(client).await, Err(ErrorCode::InvalidRegularExpression));
-    member.0.pattern = Some(r"t|u\d".into());
+    member.0.subscribed_topic_regex = Some(r"t|u\d".into());
     assert_eq!(member.beat(client).await, Ok(2));
-    member.0.pattern = None;
+    member.0.subscribed_topic_regex = None;
     for name in ["u1", "u12", "tt"] {
         client.create(name, 1, &[]).await;
     }
@@ -189,11 +197,11 @@ async fn no_partition_has_two_owners_whatever_is_lost_and_in_the_end_each_has_on
                 client = gateway.connect();
             }
             1..3 => {
-                client.call(ConsumerHeartbeatRequest { epoch: -1, ..member.0.clone() }).await;
-                *member = TestConsumer::new(&member.0.member);
+                client.call(ConsumerGroupHeartbeatRequest { member_epoch: -1, ..member.0.clone() }).await;
+                *member = TestConsumer::new(&member.0.member_id);
             }
             3..7 => drop(member.clone().beat(&mut client).await),
-            _ if member.beat(&mut client).await.is_err() => *member = TestConsumer::new(&member.0.member),
+            _ if member.beat(&mut client).await.is_err() => *member = TestConsumer::new(&member.0.member_id),
             _ => {}
         }
         let mut owned: Vec<i32> = members.iter().flat_map(TestConsumer::owned).collect();

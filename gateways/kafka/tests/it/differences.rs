@@ -24,8 +24,8 @@ fn subscribe(topic: u8) -> JoinGroupRequest {
     request
 }
 
-async fn members(client: &mut TestClient) -> Vec<DescribedMember> {
-    let request = DescribeGroupsRequest { groups: vec!["g".into()], with_operations: false };
+async fn members(client: &mut TestClient) -> Vec<DescribedGroupMember> {
+    let request = DescribeGroupsRequest { groups: vec!["g".into()], include_authorized_operations: false };
     client.call_in(5, request).await.groups.remove(0).members
 }
 
@@ -67,8 +67,8 @@ async fn no_leader_epochs_or_streams_groups_are_offered() {
     const STREAMS_GROUP_HEARTBEAT: i16 = 88;
     let (_fixture, mut client) = Fixture::start(&[]).await;
     assert_eq!(client.metadata("t", 0).await.partitions[0].leader_epoch, -1);
-    let apis = client.call(ApiVersionsRequest::default()).await.apis;
-    assert!(apis.iter().all(|api| api.key != STREAMS_GROUP_HEARTBEAT));
+    let apis = client.call(ApiVersionsRequest::default()).await.api_keys;
+    assert!(apis.iter().all(|api| api.api_key != STREAMS_GROUP_HEARTBEAT));
 }
 
 #[tokio::test(start_paused = true)]
@@ -87,7 +87,7 @@ async fn the_codec_of_a_topic_does_not_change_its_batches() {
     client.produce(sent.clone()).await.unwrap();
     let response = client.call(fetch(&[(0, 0)], 0)).await;
     // The attributes, which name the codec, begin at byte 21.
-    assert_eq!(response.topics[0].partitions[0].records.to_bytes()[21..], sent[21..]);
+    assert_eq!(response.responses[0].partitions[0].records.to_bytes()[21..], sent[21..]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -124,10 +124,13 @@ async fn a_transaction_shows_the_time_of_its_write_and_no_topic_of_offsets() {
     let mut producer = TestProducer::init(fixture.gateway.connect()).await;
     producer.stage("a", 1).await;
     let mut response = client.call(DescribeTransactionsRequest { transactional_ids: vec!["x".into()] }).await;
-    let topics = response.transactions.remove(0).topics;
+    let topics = response.transaction_states.remove(0).topics;
     assert!(topics.iter().map(|topic| topic.name.as_str()).eq(["t"]));
     let response = client.call(DescribeProducersRequest { topics }).await;
-    assert!(response.topics[0].partitions[0].producers[0].last_time_ms > 1_000_000, "the record has 1000");
+    assert!(
+        response.topics[0].partitions[0].active_producers[0].last_timestamp > 1_000_000,
+        "the record has 1000"
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -144,7 +147,7 @@ async fn the_last_stable_offset_is_never_before_the_start() {
     let mut request = produce(0, batch_of(&["a", "b"], Some(stamp)));
     request.transactional_id = Some("x".into());
     assert_eq!(produced(&producer.client.call(request).await), Ok(0));
-    let partitions = vec![DeleteRecordsPartition { index: 0, offset: 1 }];
+    let partitions = vec![DeleteRecordsPartition { partition_index: 0, offset: 1 }];
     let topics = vec![DeleteRecordsTopic { name: "t".into(), partitions }];
     client.call(DeleteRecordsRequest { topics, timeout_ms: 0 }).await;
     assert_eq!(client.offset_at(1, -1).await, Ok(1));
@@ -154,7 +157,7 @@ async fn the_last_stable_offset_is_never_before_the_start() {
 async fn a_member_of_a_group_that_is_gone_is_told_to_join_again() {
     let (_fixture, mut client) = Fixture::start(&[]).await;
     let mut member = TestConsumer::new("a");
-    member.0.epoch = 1;
+    member.0.member_epoch = 1;
     assert_eq!(member.beat(&mut client).await, Err(ErrorCode::UnknownMemberId));
 }
 
@@ -162,23 +165,27 @@ async fn a_member_of_a_group_that_is_gone_is_told_to_join_again() {
 async fn older_tools_see_the_members_of_the_consumer_protocol() {
     let (_fixture, mut client) = Fixture::start(&[]).await;
     TestConsumer::new("a").beat(&mut client).await.unwrap();
-    assert_eq!(members(&mut client).await[0].member, "a");
+    assert_eq!(members(&mut client).await[0].member_id, "a");
 }
 
 #[tokio::test(start_paused = true)]
 async fn requests_of_groups_are_checked_less_strictly() {
     let (_fixture, mut client) = Fixture::start(&[]).await;
     let joined = client.call(JoinGroupRequest { session_timeout_ms: 5000, ..subscribe(b't') }).await;
-    assert_eq!([joined.error, sync(&mut client, &joined).await], [ErrorCode::None; 2]);
+    assert_eq!([joined.error_code, sync(&mut client, &joined).await], [ErrorCode::None; 2]);
     let mut member = TestConsumer::new("a");
-    member.0.group = "h".into();
-    member.0.rack = Some(String::new());
-    member.0.owned = None;
+    member.0.group_id = "h".into();
+    member.0.rack_id = Some(String::new());
+    member.0.topic_partitions = None;
     assert_eq!(member.beat(&mut client).await, Ok(2));
-    let request = OffsetCommitRequest { member: "a".into(), generation: member.0.epoch, ..commit("h", "") };
-    assert_eq!(client.call_in(8, request).await.topics[0].partitions[0].error, ErrorCode::None);
+    let request = OffsetCommitRequest {
+        member_id: "a".into(),
+        generation_id_or_member_epoch: member.0.member_epoch,
+        ..commit("h", "")
+    };
+    assert_eq!(client.call_in(8, request).await.topics[0].partitions[0].error_code, ErrorCode::None);
     client.call(commit("", "")).await;
-    assert_eq!(client.call(OffsetDeleteRequest::default()).await.error, ErrorCode::None);
+    assert_eq!(client.call(OffsetDeleteRequest::default()).await.error_code, ErrorCode::None);
 }
 
 #[tokio::test(start_paused = true)]
@@ -190,7 +197,7 @@ async fn a_restarted_static_member_brings_its_own_client_id_and_topics() {
     restarted.socket.write_all(&encode_request(9, 1, "restarted", &subscribe(b't'))).await.unwrap();
     restarted.frame().await.unwrap();
     assert_eq!(members(&mut client).await[0].client_id, "restarted");
-    assert_eq!(client.call(subscribe(b'u')).await.generation, joined.generation + 1);
+    assert_eq!(client.call(subscribe(b'u')).await.generation_id, joined.generation_id + 1);
 }
 
 #[tokio::test(start_paused = true)]
@@ -198,7 +205,7 @@ async fn a_group_with_members_keeps_the_offsets_of_a_topic_that_it_does_not_read
     let (fixture, _) = Fixture::start(&[]).await;
     let mut client = fixture.configured(r#"{"offsets_retention_ms": 1}"#).connect();
     let mut member = TestConsumer::new("a");
-    member.0.topics = Some(vec!["other".into()]);
+    member.0.subscribed_topic_names = Some(vec!["other".into()]);
     member.beat(&mut client).await.unwrap();
     assert_eq!(member.commit(&mut client).await, ErrorCode::None);
     assert_eq!(client.committed_after_sweep().await, Ok(0));

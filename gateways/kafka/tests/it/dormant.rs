@@ -29,11 +29,16 @@ async fn make_old(fixture: &Fixture, configs: Value) {
 }
 
 async fn replace_all(client: &mut TestClient, values: &[(&str, &str)]) {
-    let configs =
-        values.iter().map(|&(name, value)| ConfigValue { name: name.into(), value: Some(value.into()) });
-    let resources = vec![ReplacedConfigs { kind: 2, name: "t".into(), configs: configs.collect() }];
-    let response = client.call(AlterConfigsRequest { resources, only_validates: false }).await;
-    assert_eq!(response.resources[0].error, ErrorCode::None);
+    let configs = values
+        .iter()
+        .map(|&(name, value)| CreatableTopicConfig { name: name.into(), value: Some(value.into()) });
+    let resources = vec![AlterConfigsResource {
+        resource_type: 2,
+        resource_name: "t".into(),
+        configs: configs.collect(),
+    }];
+    let response = client.call(AlterConfigsRequest { resources, validate_only: false }).await;
+    assert_eq!(response.responses[0].error_code, ErrorCode::None);
 }
 
 #[tokio::test(start_paused = true)]

@@ -18,17 +18,23 @@ const HEARTBEAT: &str = "consumer.heartbeat.interval.ms";
 
 /// Changes a setting of the group `g`.
 pub async fn set_for_group(client: &mut TestClient, name: &str, value: &str) -> ErrorCode {
-    let configs = vec![ConfigChange { name: name.into(), operation: 0, value: Some(value.into()) }];
-    let resources = vec![ChangedConfigs { kind: GROUP, name: "g".into(), configs }];
-    client.call(IncrementalAlterConfigsRequest { resources, only_validates: false }).await.resources[0].error
+    let configs = vec![AlterableConfig { name: name.into(), config_operation: 0, value: Some(value.into()) }];
+    let resources =
+        vec![IncrementalAlterConfigsResource { resource_type: GROUP, resource_name: "g".into(), configs }];
+    client.call(IncrementalAlterConfigsRequest { resources, validate_only: false }).await.responses[0]
+        .error_code
 }
 
 /// The value and its source.
 async fn shown(client: &mut TestClient, name: &str) -> (String, i8) {
-    let resources = vec![ConfigQuery { kind: GROUP, name: "g".into(), keys: Some(vec![name.into()]) }];
+    let resources = vec![DescribeConfigsResource {
+        resource_type: GROUP,
+        resource_name: "g".into(),
+        configuration_keys: Some(vec![name.into()]),
+    }];
     let response = client.call(DescribeConfigsRequest { resources, ..Default::default() }).await;
-    let config = &response.resources[0].configs[0];
-    (config.value.clone().unwrap(), config.source)
+    let config = &response.results[0].configs[0];
+    (config.value.clone().unwrap(), config.config_source)
 }
 
 #[tokio::test(start_paused = true)]
@@ -42,8 +48,12 @@ async fn settings_keep_their_stored_form_and_any_gateway_shows_and_replaces_them
 
     let client = &mut fixture.configured(r#"{"consumer_session_timeout_ms": 20000}"#).connect();
     for (only_validates, value, source) in [(true, "50000", 8), (false, "20000", 4)] {
-        let resources = vec![ReplacedConfigs { kind: GROUP, name: "g".into(), configs: Vec::new() }];
-        client.call(AlterConfigsRequest { resources, only_validates }).await;
+        let resources = vec![AlterConfigsResource {
+            resource_type: GROUP,
+            resource_name: "g".into(),
+            configs: Vec::new(),
+        }];
+        client.call(AlterConfigsRequest { resources, validate_only: only_validates }).await;
         assert_eq!(shown(client, SESSION).await, (value.into(), source));
     }
     assert!(fixture.native.records().list(RECORD_KIND, "").await.unwrap().is_empty());
@@ -83,11 +93,11 @@ async fn members_go_by_the_times_of_their_group_within_the_current_bounds() {
     }
     sleep(Duration::from_secs(55)).await;
     assert_eq!(first.beat(client).await, Ok(1));
-    assert_eq!(client.call(second.0.clone()).await.interval_ms, 9000);
+    assert_eq!(client.call(second.0.clone()).await.heartbeat_interval_ms, 9000);
     sleep(Duration::from_secs(61)).await;
     assert_eq!(second.beat(client).await, Err(ErrorCode::UnknownMemberId));
     let client = &mut fixture.configured(r#"{"consumer_heartbeat_interval_ms_max": 7000}"#).connect();
-    assert_eq!(client.call(TestConsumer::new("c").0).await.interval_ms, 7000);
+    assert_eq!(client.call(TestConsumer::new("c").0).await.heartbeat_interval_ms, 7000);
 }
 
 /// Anybody may look at the group `g`, and nothing else.
@@ -114,9 +124,13 @@ async fn an_observer_of_a_group_gets_at_neither_its_settings_nor_its_topics() {
     settings.allows_anonymous = true;
     let client = &mut TestGateway::start(&fixture.native, settings, OnlyObserving).connect();
     assert_eq!(set_for_group(client, SESSION, "50000").await, ErrorCode::GroupAuthorizationFailed);
-    let resources = vec![ConfigQuery { kind: GROUP, name: "g".into(), keys: None }];
+    let resources = vec![DescribeConfigsResource {
+        resource_type: GROUP,
+        resource_name: "g".into(),
+        configuration_keys: None,
+    }];
     let response = client.call(DescribeConfigsRequest { resources, ..Default::default() }).await;
-    assert_eq!(response.resources[0].error, ErrorCode::GroupAuthorizationFailed);
-    let request = DescribeConsumersRequest { groups: vec!["g".into()], ..Default::default() };
-    assert_eq!(client.call(request).await.groups[0].error, ErrorCode::TopicAuthorizationFailed);
+    assert_eq!(response.results[0].error_code, ErrorCode::GroupAuthorizationFailed);
+    let request = ConsumerGroupDescribeRequest { group_ids: vec!["g".into()], ..Default::default() };
+    assert_eq!(client.call(request).await.groups[0].error_code, ErrorCode::TopicAuthorizationFailed);
 }

@@ -26,44 +26,58 @@ impl TestMember {
     pub async fn rebalance(&mut self) -> i32 {
         while {
             let request = JoinGroupRequest {
-                group: "g".into(),
+                group_id: "g".into(),
                 session_timeout_ms: SESSION_TIMEOUT.as_millis() as i32,
                 rebalance_timeout_ms: 60_000,
-                member: self.joined.member.clone(),
-                instance: self.instance.clone(),
+                member_id: self.joined.member_id.clone(),
+                group_instance_id: self.instance.clone(),
                 protocol_type: "consumer".into(),
-                protocols: vec![GroupProtocol { name: "range".into(), metadata: "topics".into() }],
+                protocols: vec![JoinGroupRequestProtocol { name: "range".into(), metadata: "topics".into() }],
                 reason: None,
             };
             self.joined = self.client.call(request).await;
-            self.joined.error == ErrorCode::MemberIdRequired
+            self.joined.error_code == ErrorCode::MemberIdRequired
         } {}
-        let JoinGroupResponse { error, generation, member, members, .. } = self.joined.clone();
+        let JoinGroupResponse {
+            error_code: error,
+            generation_id: generation,
+            member_id: member,
+            members,
+            ..
+        } = self.joined.clone();
         assert_eq!(error, ErrorCode::None);
-        let assign = |one: JoinedMember| MemberAssignment {
-            assignment: one.member.clone().into(),
-            member: one.member,
+        let assign = |one: JoinGroupResponseMember| SyncGroupRequestAssignment {
+            assignment: one.member_id.clone().into(),
+            member_id: one.member_id,
         };
         let (assignments, instance) = (members.into_iter().map(assign).collect(), self.instance.clone());
         let synced = self
             .client
             .call(SyncGroupRequest {
-                group: "g".into(),
-                generation,
-                member,
-                instance,
+                group_id: "g".into(),
+                generation_id: generation,
+                member_id: member,
+                group_instance_id: instance,
                 assignments,
                 ..Default::default()
             })
             .await;
-        assert!(synced.error == ErrorCode::None && !synced.assignment.is_empty(), "{synced:?}");
+        assert!(synced.error_code == ErrorCode::None && !synced.assignment.is_empty(), "{synced:?}");
         generation
     }
 
     async fn heartbeat(&mut self) -> ErrorCode {
         let (generation, member, instance) =
-            (self.joined.generation, self.joined.member.clone(), self.instance.clone());
-        self.client.call(HeartbeatRequest { group: "g".into(), generation, member, instance }).await.error
+            (self.joined.generation_id, self.joined.member_id.clone(), self.instance.clone());
+        self.client
+            .call(HeartbeatRequest {
+                group_id: "g".into(),
+                generation_id: generation,
+                member_id: member,
+                group_instance_id: instance,
+            })
+            .await
+            .error_code
     }
 
     /// Sends heartbeats until it is told to join again, and does.
@@ -77,15 +91,16 @@ impl TestMember {
     }
 
     pub async fn commit(&mut self, offset: i64) -> ErrorCode {
-        let partitions = vec![CommitPartition { offset, ..Default::default() }];
+        let partitions =
+            vec![OffsetCommitRequestPartition { committed_offset: offset, ..Default::default() }];
         let request = OffsetCommitRequest {
-            group: "g".into(),
-            generation: self.joined.generation,
-            member: self.joined.member.clone(),
-            topics: vec![CommitTopic { name: "t".into(), partitions }],
+            group_id: "g".into(),
+            generation_id_or_member_epoch: self.joined.generation_id,
+            member_id: self.joined.member_id.clone(),
+            topics: vec![OffsetCommitRequestTopic { name: "t".into(), partitions }],
             ..Default::default()
         };
-        self.client.call(request).await.topics[0].partitions[0].error
+        self.client.call(request).await.topics[0].partitions[0].error_code
     }
 }
 
@@ -106,7 +121,7 @@ async fn a_silent_member_is_removed_after_its_session_and_can_commit_no_more() {
     assert_eq!(first.follow().await, 3);
     assert!(start.elapsed() >= SESSION_TIMEOUT);
     assert_eq!(silent.commit(6).await, ErrorCode::UnknownMemberId);
-    first.joined.generation = 2;
+    first.joined.generation_id = 2;
     assert_eq!(first.commit(7).await, ErrorCode::IllegalGeneration);
     assert_eq!(TestMember::new(fixture.gateway.connect(), None).commit(8).await, ErrorCode::UnknownMemberId);
     assert_eq!(client.committed().await, Ok(5));
@@ -146,7 +161,7 @@ async fn gateways_find_each_other_and_another_coordinates_when_one_is_gone() {
         let end = Instant::now() + PATIENCE;
         loop {
             let metadata = client.call(MetadataRequest::default()).await;
-            if (metadata.brokers.len(), metadata.controller) == wanted {
+            if (metadata.brokers.len(), metadata.controller_id) == wanted {
                 break;
             }
             assert!(Instant::now() < end, "{metadata:?}, instead of {wanted:?}");
@@ -175,7 +190,7 @@ async fn the_few_attempts_of_a_commit_last_until_the_gateways_agree_on_the_coord
         let mut settings = Settings::default();
         settings.broker_id = id;
         let gateway = TestGateway::start(&fixture.native, settings, OpenDirectory);
-        assert_eq!(gateway.connect().call(MetadataRequest::default()).await.controller, 1);
+        assert_eq!(gateway.connect().call(MetadataRequest::default()).await.controller_id, 1);
         gateway
     };
     let (first, second) = (start(1).await, start(2).await);
@@ -199,7 +214,7 @@ async fn lag_is_reported_and_offsets_end_with_their_topic() {
         .gateway
         .until_metric(r#"kafka_consumergroup_lag{consumergroup="g",partition="0",topic="t"}"#, 2)
         .await;
-    client.call(DeleteTopicsRequest { names: vec!["t".into()], ..Default::default() }).await;
+    client.call(DeleteTopicsRequest { topic_names: vec!["t".into()], ..Default::default() }).await;
     client.create("t", 1, &[]).await;
     assert_eq!(client.committed().await, Ok(-1));
 }
@@ -210,10 +225,10 @@ async fn a_deleted_group_stays_deleted() {
     let mut member = TestMember::new(fixture.gateway.connect(), None);
     member.rebalance().await;
     member.commit(5).await;
-    let delete = DeleteGroupsRequest { groups: vec!["g".into()] };
-    assert_eq!(client.call(delete.clone()).await.groups[0].error, ErrorCode::NonEmptyGroup);
-    let members = vec![LeavingMember { member: member.joined.member, ..Default::default() }];
-    client.call(LeaveGroupRequest { group: "g".into(), members, ..Default::default() }).await;
-    assert_eq!(client.call(delete).await.groups[0].error, ErrorCode::None);
+    let delete = DeleteGroupsRequest { groups_names: vec!["g".into()] };
+    assert_eq!(client.call(delete.clone()).await.results[0].error_code, ErrorCode::NonEmptyGroup);
+    let members = vec![MemberIdentity { member_id: member.joined.member_id, ..Default::default() }];
+    client.call(LeaveGroupRequest { group_id: "g".into(), members, ..Default::default() }).await;
+    assert_eq!(client.call(delete).await.results[0].error_code, ErrorCode::None);
     assert_eq!(fixture.successor().call(ListGroupsRequest::default()).await.groups, []);
 }

@@ -71,7 +71,8 @@ async fn a_record_with_a_large_key_or_large_headers_is_kept_and_compacted() {
     for record in [traced, keyed, tombstone] {
         let offset = client.produce(batch_with(&record)).await.unwrap();
         let fetched = client.call(fetch(&[(0, offset)], 0)).await;
-        let batch = RecordBatch::split_from(&mut fetched.topics[0].partitions[0].records.to_bytes()).unwrap();
+        let batch =
+            RecordBatch::split_from(&mut fetched.responses[0].partitions[0].records.to_bytes()).unwrap();
         let latest = fixture.native.log("t~0").latest(vec!["k".into()]).await.unwrap();
         assert_eq!(latest[0].is_some(), record.value.is_some());
         assert_eq!(batch.records().unwrap(), [(0, record)]);
@@ -92,7 +93,7 @@ async fn a_search_by_time_passes_over_the_deleted_part_of_a_batch() {
     }
     let topics = vec![DeleteRecordsTopic {
         name: "t".into(),
-        partitions: vec![DeleteRecordsPartition { index: 0, offset: 1 }],
+        partitions: vec![DeleteRecordsPartition { partition_index: 0, offset: 1 }],
     }];
     client.call(DeleteRecordsRequest { topics, ..Default::default() }).await;
     for (time_ms, offset) in [(50, 1), (800, 3), (960, -1), (-3, 3)] {

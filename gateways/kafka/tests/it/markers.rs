@@ -18,7 +18,7 @@ impl TestProducer {
     /// Ends the transaction as KIP-890 does, and takes the next epoch.
     async fn end_epoch(&mut self, commits: bool) -> Result<i16, ErrorCode> {
         let ended = self.client.call_in(5, self.ending(commits)).await;
-        self.epoch = outcome(ended.error, ended.epoch)?;
+        self.epoch = outcome(ended.error_code, ended.producer_epoch)?;
         self.producer_id = ended.producer_id;
         self.sequences = [0; 2];
         Ok(self.epoch)
@@ -55,7 +55,7 @@ async fn an_open_transaction_has_its_offsets_and_holds_up_only_readers_of_commit
         sleep(Duration::from_secs(1)).await;
         producer.end(false).await;
         let waited = client.receive::<FetchRequest>().await;
-        assert_eq!(values(&waited.topics[0].partitions[0]), [(1, "plain".into())]);
+        assert_eq!(values(&waited.responses[0].partitions[0]), [(1, "plain".into())]);
         producer.stage("c", 1).await;
         producer.end(true).await;
         assert_eq!(client.read_committed().await, ["plain", "c"]);
@@ -137,7 +137,7 @@ async fn a_batch_never_joins_an_ended_transaction_that_its_connection_remembers(
     let mut producer = TestProducer::init(fixture.gateway.connect()).await;
     producer.produce_in(12, 0, "aborted").await.unwrap();
     // This version keeps the epoch, so the next batch looks like one of the same transaction.
-    assert_eq!(producer.client.call_in(4, producer.ending(false)).await.error, ErrorCode::None);
+    assert_eq!(producer.client.call_in(4, producer.ending(false)).await.error_code, ErrorCode::None);
     assert_eq!(producer.produce_in(12, 0, "a").await, Err(ErrorCode::NotEnoughReplicas));
     producer.sequences[0] -= 1;
     assert_eq!(producer.produce_in(12, 0, "a").await, Ok(2));
@@ -201,24 +201,24 @@ async fn an_operator_finds_a_hanging_transaction_and_aborts_it_in_all_its_partit
     producer.produce(1, "b").await.unwrap();
     for (state, pattern, count) in [("Ongoing", "x|y", 1), ("Ongoing", "y", 0), ("Empty", "", 0)] {
         let list = ListTransactionsRequest {
-            states: vec![state.into()],
-            pattern: Some(pattern.into()),
+            state_filters: vec![state.into()],
+            transactional_id_pattern: Some(pattern.into()),
             ..Default::default()
         };
-        assert_eq!(client.call(list).await.transactions.len(), count);
+        assert_eq!(client.call(list).await.transaction_states.len(), count);
     }
     let described =
         client.call(DescribeTransactionsRequest { transactional_ids: vec!["x".into(), "y".into()] }).await;
-    assert_eq!(described.transactions[0].topics[0].partitions, [0, 1]);
-    assert_eq!(described.transactions[1].error, ErrorCode::TransactionalIdNotFound);
+    assert_eq!(described.transaction_states[0].topics[0].partitions, [0, 1]);
+    assert_eq!(described.transaction_states[1].error_code, ErrorCode::TransactionalIdNotFound);
     let topics = vec![TopicPartitions { name: "t".into(), partitions: vec![1] }];
     let described = client.call(DescribeProducersRequest { topics: topics.clone() }).await;
-    let active = &described.topics[0].partitions[0].producers[0];
-    assert_eq!((active.last_sequence, active.transaction_start_offset), (0, 0));
+    let active = &described.topics[0].partitions[0].active_producers[0];
+    assert_eq!((active.last_sequence, active.current_txn_start_offset), (0, 0));
 
-    let markers = vec![TxnMarker { producer_id: active.producer_id, topics, ..Default::default() }];
+    let markers = vec![WritableTxnMarker { producer_id: active.producer_id, topics, ..Default::default() }];
     let aborted = client.call(WriteTxnMarkersRequest { markers }).await;
-    assert_eq!(aborted.markers[0].topics[0].partitions[0].error, ErrorCode::None);
+    assert_eq!(aborted.markers[0].topics[0].partitions[0].error_code, ErrorCode::None);
     assert_eq!(client.offset_at(1, -1).await, Ok(2));
     assert_eq!(producer.end(true).await, ErrorCode::ProducerFenced);
     assert!(client.read_committed().await.is_empty());
@@ -229,12 +229,12 @@ async fn the_longest_timeout_is_a_setting() {
     let (fixture, mut client) = Fixture::start(&[]).await;
     let hour = InitProducerIdRequest {
         transactional_id: Some("x".into()),
-        timeout_ms: 3_600_000,
+        transaction_timeout_ms: 3_600_000,
         ..Default::default()
     };
-    assert_eq!(client.call(hour.clone()).await.error, ErrorCode::InvalidTransactionTimeout);
+    assert_eq!(client.call(hour.clone()).await.error_code, ErrorCode::InvalidTransactionTimeout);
     let mut client = fixture.configured(r#"{"transaction_max_timeout_ms": 3600000}"#).connect();
-    assert_eq!(client.call(hour).await.error, ErrorCode::None);
+    assert_eq!(client.call(hour).await.error_code, ErrorCode::None);
 }
 
 #[tokio::test(start_paused = true)]
@@ -242,6 +242,6 @@ async fn a_commit_does_not_bring_back_a_deleted_group() {
     let (fixture, mut client) = Fixture::start(&[]).await;
     let mut producer = TestProducer::init(fixture.gateway.connect()).await;
     producer.stage("a", 1).await;
-    client.call(DeleteGroupsRequest { groups: vec!["g".into()] }).await;
+    client.call(DeleteGroupsRequest { groups_names: vec!["g".into()] }).await;
     assert_eq!((producer.end(true).await, client.committed().await), (ErrorCode::None, Ok(-1)));
 }

@@ -59,12 +59,12 @@ async fn a_window_of_full_batches_keeps_its_order_in_each_partition_and_stores_a
         if let Some(answered) = position.checked_sub(5) {
             let response = client.receive::<ProduceRequest>().await;
             assert_eq!(produced(&response), Ok(i64::from(sequences[answered])));
-            assert_eq!(response.topics[1].partitions[0].base_offset, answered as i64);
+            assert_eq!(response.responses[1].partition_responses[0].base_offset, answered as i64);
         }
         if let Some(sequence) = sequences.get(position) {
             let mut request = produce(0, numbered(0, *sequence, &[&value]));
             let records = batch(&["without a producer"]);
-            request.topics.extend(produce(1, records).topics);
+            request.topic_data.extend(produce(1, records).topic_data);
             client.send(request).await;
         }
     }
@@ -88,9 +88,9 @@ async fn batches_without_acks_are_stored_in_order_although_their_connection_clos
 async fn batches_share_a_call_only_as_far_as_the_node_takes_it() {
     let (fixture, mut client) = Fixture::start(&[]).await;
     let large = batch(&[&"x".repeat(400_000)]);
-    let partitions = vec![ProducePartition { index: 0, records: large }; 5];
-    let topics = vec![ProduceTopic { name: "t".into(), partitions }];
-    client.call(ProduceRequest { acks: -1, topics, ..Default::default() }).await;
+    let partitions = vec![PartitionProduceData { index: 0, records: large }; 5];
+    let topics = vec![TopicProduceData { name: "t".into(), partition_data: partitions }];
+    client.call(ProduceRequest { acks: -1, topic_data: topics, ..Default::default() }).await;
     assert_eq!(fixture.native.log("t~0").bounds().await.unwrap().end_offset, 5);
 }
 
@@ -122,7 +122,7 @@ async fn a_producer_goes_on_with_its_oldest_batch_in_a_topic_that_was_created_ag
 async fn a_batch_behind_one_that_will_be_retried_is_retried_too() {
     let (fixture, mut client) = Fixture::start(&[]).await;
     let admin = fixture.native.admin();
-    client.call(DeleteTopicsRequest { names: vec!["t".into()], ..Default::default() }).await;
+    client.call(DeleteTopicsRequest { topic_names: vec!["t".into()], ..Default::default() }).await;
     let second = numbered(0, 1, &["b", "c"]);
     let third = numbered(0, 3, &["d"]);
     assert_eq!(client.produce(second.clone()).await, Err(ErrorCode::UnknownTopicOrPartition));
@@ -195,7 +195,13 @@ async fn a_compression_bomb_is_refused_at_the_limit() {
     {
         let response = client.call(produce(0, bomb)).await;
         assert_eq!(produced(&response), Err(ErrorCode::MessageTooLarge));
-        assert!(response.topics[0].partitions[0].message.as_ref().unwrap().contains("without compression"));
+        assert!(
+            response.responses[0].partition_responses[0]
+                .error_message
+                .as_ref()
+                .unwrap()
+                .contains("without compression")
+        );
     }
 }
 

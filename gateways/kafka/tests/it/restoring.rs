@@ -23,10 +23,15 @@ async fn restore(native: &Client, backup: Vec<Bytes>) {
 }
 
 pub async fn commit(client: &mut TestClient, offset: i64) {
-    let partitions = vec![CommitPartition { offset, ..Default::default() }];
-    let topics = vec![CommitTopic { name: "t".into(), partitions }];
-    let request = OffsetCommitRequest { group: "g".into(), generation: -1, topics, ..Default::default() };
-    assert_eq!(client.call(request).await.topics[0].partitions[0].error, ErrorCode::None);
+    let partitions = vec![OffsetCommitRequestPartition { committed_offset: offset, ..Default::default() }];
+    let topics = vec![OffsetCommitRequestTopic { name: "t".into(), partitions }];
+    let request = OffsetCommitRequest {
+        group_id: "g".into(),
+        generation_id_or_member_epoch: -1,
+        topics,
+        ..Default::default()
+    };
+    assert_eq!(client.call(request).await.topics[0].partitions[0].error_code, ErrorCode::None);
 }
 
 /// Asks again after the errors that make a client of Kafka ask again.

@@ -19,7 +19,7 @@ async fn delete_key(client: &mut TestClient, key: &'static str) {
 }
 
 async fn batches(client: &mut TestClient) -> Vec<RecordBatch> {
-    let mut rest = client.call(fetch(&[(0, 0)], 0)).await.topics[0].partitions[0].records.to_bytes();
+    let mut rest = client.call(fetch(&[(0, 0)], 0)).await.responses[0].partitions[0].records.to_bytes();
     std::iter::from_fn(|| RecordBatch::split_from(&mut rest).ok()).collect()
 }
 
@@ -33,7 +33,7 @@ async fn offsets_after(client: &mut TestClient, seconds: u64) -> Vec<i64> {
 
 async fn start_after(client: &mut TestClient, seconds: u64) -> i64 {
     sleep(Duration::from_secs(seconds)).await;
-    client.call(fetch(&[(0, 0)], 0)).await.topics[0].partitions[0].start_offset
+    client.call(fetch(&[(0, 0)], 0)).await.responses[0].partitions[0].log_start_offset
 }
 
 #[tokio::test(start_paused = true)]
@@ -68,12 +68,15 @@ async fn a_deleted_record_goes_after_the_longest_lag_and_its_tombstone_stays() {
 async fn with_both_policies_keys_expire_and_can_be_deleted() {
     let (_fixture, mut client) = Fixture::start(&[COMPACT, ("retention.ms", "20000")]).await;
     client.produce(batch(&["a", "b", "c"])).await.unwrap();
-    let partitions = vec![DeleteRecordsPartition { index: 0, offset: 1 }];
+    let partitions = vec![DeleteRecordsPartition { partition_index: 0, offset: 1 }];
     let topics = vec![DeleteRecordsTopic { name: "t".into(), partitions }];
     let delete = DeleteRecordsRequest { topics, timeout_ms: 0 };
-    assert_eq!(client.call(delete.clone()).await.topics[0].partitions[0].error, ErrorCode::PolicyViolation);
+    assert_eq!(
+        client.call(delete.clone()).await.topics[0].partitions[0].error_code,
+        ErrorCode::PolicyViolation
+    );
     assert_eq!(client.set("cleanup.policy", "compact,delete").await, ErrorCode::None);
-    assert_eq!(client.call(delete).await.topics[0].partitions[0].error, ErrorCode::None);
+    assert_eq!(client.call(delete).await.topics[0].partitions[0].error_code, ErrorCode::None);
     assert_eq!(start_after(&mut client, 15).await, 1);
     client.produce(batch(&["b"])).await.unwrap();
     assert_eq!(start_after(&mut client, 8).await, 3);
@@ -119,8 +122,10 @@ async fn a_record_keeps_the_type_of_its_time_in_every_stored_form() {
         for kind in ["CreateTime", "LogAppendTime", "LogAppendTime", "CreateTime"] {
             client.set("message.timestamp.type", kind).await;
             let response = client.call(produce(0, batch(&["a"]))).await;
-            expected
-                .push((kind == "LogAppendTime", response.topics[0].partitions[0].append_time_ms.max(1000)));
+            expected.push((
+                kind == "LogAppendTime",
+                response.responses[0].partition_responses[0].log_append_time_ms.max(1000),
+            ));
         }
         let times = |batch: RecordBatch| {
             batch.records().unwrap().into_iter().map(move |(_, one)| (batch.has_append_time(), one.time_ms))
@@ -198,7 +203,13 @@ async fn a_compacted_topic_names_the_records_that_lack_a_key() {
     builder.finish(None, &mut bytes);
     let response = client.call(produce(0, bytes.into())).await;
     assert_eq!(produced(&response), Err(ErrorCode::InvalidRecord));
-    assert!(response.topics[0].partitions[0].record_errors.iter().map(|one| one.index).eq([0, 2]));
+    assert!(
+        response.responses[0].partition_responses[0]
+            .record_errors
+            .iter()
+            .map(|one| one.batch_index)
+            .eq([0, 2])
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -206,7 +217,7 @@ async fn length_max_bounds_what_is_retained_and_again_what_only_a_subscription_k
     let (fixture, mut client) = Fixture::start(&[]).await;
     let admin = fixture.native.admin();
     for (retain, taken_count) in [(None, 4), (Some(Duration::from_secs(3600)), 8)] {
-        client.call(DeleteTopicsRequest { names: vec!["t".into()], ..Default::default() }).await;
+        client.call(DeleteTopicsRequest { topic_names: vec!["t".into()], ..Default::default() }).await;
         admin
             .create_topic("t", TopicSettings { length_max: Some(4), retain, ..Default::default() })
             .await

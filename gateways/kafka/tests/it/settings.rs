@@ -13,10 +13,14 @@ const HOUR_MS: i64 = 3_600_000;
 
 /// The value of `retention.ms` of `t`, and where it comes from.
 async fn retention(client: &mut TestClient) -> (i64, i8) {
-    let resources = vec![ConfigQuery { kind: 2, name: "t".into(), keys: Some(vec!["retention.ms".into()]) }];
+    let resources = vec![DescribeConfigsResource {
+        resource_type: 2,
+        resource_name: "t".into(),
+        configuration_keys: Some(vec!["retention.ms".into()]),
+    }];
     let response = client.call(DescribeConfigsRequest { resources, ..Default::default() }).await;
-    let config = &response.resources[0].configs[0];
-    (config.value.as_ref().unwrap().parse().unwrap(), config.source)
+    let config = &response.results[0].configs[0];
+    (config.value.as_ref().unwrap().parse().unwrap(), config.config_source)
 }
 
 #[tokio::test(start_paused = true)]
@@ -46,13 +50,13 @@ async fn settings_for_replicas_and_tiers_are_kept_and_impossible_topics_refused(
         assert_eq!(client.set(name, value).await, ErrorCode::None);
         assert_eq!(client.create(name, 1, &[(name, value)]).await, ErrorCode::None);
     }
-    let topics = vec![NewTopic { name: "u".into(), replicas: 5, ..Default::default() }];
+    let topics = vec![CreatableTopic { name: "u".into(), replication_factor: 5, ..Default::default() }];
     let created = client.call(CreateTopicsRequest { topics, ..Default::default() }).await;
-    assert_eq!(created.topics[0].error, ErrorCode::InvalidReplicationFactor);
+    assert_eq!(created.topics[0].error_code, ErrorCode::InvalidReplicationFactor);
     assert_eq!(client.create("__consumer_offsets", 1, &[]).await, ErrorCode::InvalidRequest);
-    let topics = Some(vec![TopicName { name: "__consumer_offsets".into(), id: 0 }]);
+    let topics = Some(vec![MetadataRequestTopic { name: "__consumer_offsets".into(), topic_id: 0 }]);
     let asked = client.call(MetadataRequest { topics, ..Default::default() }).await;
-    assert_eq!(asked.topics[0].error, ErrorCode::UnknownTopicOrPartition);
+    assert_eq!(asked.topics[0].error_code, ErrorCode::UnknownTopicOrPartition);
 }
 
 #[tokio::test(start_paused = true)]
@@ -60,8 +64,9 @@ async fn a_topic_keeps_the_defaults_that_it_was_created_with() {
     let (fixture, _) = Fixture::start(&[]).await;
     let keys = r#"{"retention_ms": 5000, "retention_bytes": 7, "message_bytes": 100}"#;
     let mut client = fixture.configured(keys).connect();
-    let resources = vec![ReplacedConfigs { kind: 2, name: "t".into(), configs: Vec::new() }];
-    let reset = AlterConfigsRequest { resources, only_validates: false };
+    let resources =
+        vec![AlterConfigsResource { resource_type: 2, resource_name: "t".into(), configs: Vec::new() }];
+    let reset = AlterConfigsRequest { resources, validate_only: false };
     client.call(reset.clone()).await;
     assert_eq!(retention(&mut client).await, (604_800_000, 5));
 
@@ -85,8 +90,11 @@ async fn a_topic_keeps_the_defaults_that_it_was_created_with() {
 #[tokio::test(start_paused = true)]
 async fn offsets_go_after_the_operators_retention() {
     let (fixture, mut client) = Fixture::start(&[]).await;
-    let topics = vec![CommitTopic { name: "t".into(), partitions: vec![CommitPartition::default()] }];
-    client.call(OffsetCommitRequest { group: "g".into(), topics, ..Default::default() }).await;
+    let topics = vec![OffsetCommitRequestTopic {
+        name: "t".into(),
+        partitions: vec![OffsetCommitRequestPartition::default()],
+    }];
+    client.call(OffsetCommitRequest { group_id: "g".into(), topics, ..Default::default() }).await;
     assert_eq!(client.committed_after_sweep().await, Ok(0));
     let mut client = fixture.configured(r#"{"offsets_retention_ms": 1}"#).connect();
     assert_eq!(client.committed_after_sweep().await, Ok(-1));
@@ -95,11 +103,11 @@ async fn offsets_go_after_the_operators_retention() {
 #[tokio::test(start_paused = true)]
 async fn compaction_does_not_end_by_omission() {
     let (_fixture, mut client) = Fixture::start(&[("cleanup.policy", "compact")]).await;
-    let policy = ConfigValue { name: "cleanup.policy".into(), value: Some("delete".into()) };
+    let policy = CreatableTopicConfig { name: "cleanup.policy".into(), value: Some("delete".into()) };
     for (configs, error) in [(Vec::new(), ErrorCode::InvalidConfig), (vec![policy], ErrorCode::None)] {
-        let resources = vec![ReplacedConfigs { kind: 2, name: "t".into(), configs }];
-        let response = client.call(AlterConfigsRequest { resources, only_validates: false }).await;
-        assert_eq!(response.resources[0].error, error);
+        let resources = vec![AlterConfigsResource { resource_type: 2, resource_name: "t".into(), configs }];
+        let response = client.call(AlterConfigsRequest { resources, validate_only: false }).await;
+        assert_eq!(response.responses[0].error_code, error);
     }
 }
 
@@ -108,10 +116,11 @@ async fn a_value_that_an_earlier_release_took_can_be_sent_back() {
     let (fixture, mut client) = Fixture::start(&[]).await;
     let row = r#"{"id":7,"partitions":1,"changing":true,"configs":{"remote.storage.enable":"true"}}"#;
     fixture.native.records().put("~gateway.kafka.topic", "u", row, None).await.unwrap();
-    let configs = vec![ConfigValue { name: "remote.storage.enable".into(), value: Some("true".into()) }];
-    let resources = vec![ReplacedConfigs { kind: 2, name: "u".into(), configs }];
-    let response = client.call(AlterConfigsRequest { resources, only_validates: false }).await;
-    assert_eq!(response.resources[0].error, ErrorCode::None);
+    let configs =
+        vec![CreatableTopicConfig { name: "remote.storage.enable".into(), value: Some("true".into()) }];
+    let resources = vec![AlterConfigsResource { resource_type: 2, resource_name: "u".into(), configs }];
+    let response = client.call(AlterConfigsRequest { resources, validate_only: false }).await;
+    assert_eq!(response.responses[0].error_code, ErrorCode::None);
 }
 
 #[tokio::test(start_paused = true)]
@@ -149,16 +158,20 @@ async fn a_value_is_checked_as_kafka_checks_it() {
 async fn a_change_that_is_ambiguous_is_refused() {
     let (_fixture, mut client) = Fixture::start(&[]).await;
     let set = |values: &[Option<&str>]| {
-        let change = |value: &Option<&str>| ConfigChange {
+        let change = |value: &Option<&str>| AlterableConfig {
             name: "retention.ms".into(),
-            operation: 0,
+            config_operation: 0,
             value: value.map(str::to_owned),
         };
-        ChangedConfigs { kind: 2, name: "t".into(), configs: values.iter().map(change).collect() }
+        IncrementalAlterConfigsResource {
+            resource_type: 2,
+            resource_name: "t".into(),
+            configs: values.iter().map(change).collect(),
+        }
     };
     for resources in [vec![set(&[None])], vec![set(&[Some("1"), Some("2")])], vec![set(&[Some("1")]); 2]] {
-        let response = client.call(IncrementalAlterConfigsRequest { resources, only_validates: false }).await;
-        assert_eq!(response.resources[0].error, ErrorCode::InvalidRequest);
+        let response = client.call(IncrementalAlterConfigsRequest { resources, validate_only: false }).await;
+        assert_eq!(response.responses[0].error_code, ErrorCode::InvalidRequest);
     }
     assert_eq!(retention(&mut client).await, (604_800_000, 5));
 }
@@ -171,8 +184,8 @@ async fn the_operator_sets_the_policy_forbids_deletions_and_closes_idle_connecti
     client.create("u", 1, &[]).await;
     assert!(fixture.native.admin().topic_info("u~0").await.unwrap().topic.settings.compact);
     for (version, error) in [(2, ErrorCode::InvalidRequest), (3, ErrorCode::TopicDeletionDisabled)] {
-        let request = DeleteTopicsRequest { names: vec!["u".into()], ..Default::default() };
-        assert_eq!(client.call_in(version, request).await.topics[0].error, error);
+        let request = DeleteTopicsRequest { topic_names: vec!["u".into()], ..Default::default() };
+        assert_eq!(client.call_in(version, request).await.responses[0].error_code, error);
     }
     assert_eq!(client.frame().await, None);
 }

@@ -68,7 +68,7 @@ async fn it_ends_whole_or_not_at_all_and_its_producer_goes_on_without_a_stage() 
 async fn a_retried_commit_succeeds_in_the_version_that_would_raise_the_epoch() {
     let (_fixture, mut producer) = with_staged_record().await;
     for _ in 0..2 {
-        assert_eq!(producer.client.call_in(5, producer.ending(true)).await, TxnResponse::default());
+        assert_eq!(producer.client.call_in(5, producer.ending(true)).await, EndTxnResponse::default());
     }
 }
 

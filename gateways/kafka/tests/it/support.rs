@@ -138,16 +138,21 @@ impl TestClient {
     pub async fn create(&mut self, name: &str, partitions: i32, configs: &[(&str, &str)]) -> ErrorCode {
         let configs = configs
             .iter()
-            .map(|(name, value)| ConfigValue { name: (*name).into(), value: Some((*value).into()) });
-        let topic =
-            NewTopic { name: name.into(), partitions, configs: configs.collect(), ..Default::default() };
-        self.call(CreateTopicsRequest { topics: vec![topic], ..Default::default() }).await.topics[0].error
+            .map(|(name, value)| CreatableTopicConfig { name: (*name).into(), value: Some((*value).into()) });
+        let topic = CreatableTopic {
+            name: name.into(),
+            num_partitions: partitions,
+            configs: configs.collect(),
+            ..Default::default()
+        };
+        self.call(CreateTopicsRequest { topics: vec![topic], ..Default::default() }).await.topics[0]
+            .error_code
     }
 
     /// A topic by its name, or without one by its id.
-    pub async fn metadata(&mut self, name: &str, id: u128) -> TopicMetadata {
-        let topics = Some(vec![TopicName { name: name.into(), id }]);
-        self.call(MetadataRequest { topics, allows_creation: false, ..Default::default() })
+    pub async fn metadata(&mut self, name: &str, id: u128) -> MetadataResponseTopic {
+        let topics = Some(vec![MetadataRequestTopic { name: name.into(), topic_id: id }]);
+        self.call(MetadataRequest { topics, allow_auto_topic_creation: false, ..Default::default() })
             .await
             .topics
             .remove(0)
@@ -155,8 +160,9 @@ impl TestClient {
 
     /// Deletes `t`, and creates it again.
     pub async fn recreate(&mut self) {
-        let deleted = self.call(DeleteTopicsRequest { names: vec!["t".into()], ..Default::default() }).await;
-        assert_eq!([deleted.topics[0].error, self.create("t", 2, &[]).await], [ErrorCode::None; 2]);
+        let deleted =
+            self.call(DeleteTopicsRequest { topic_names: vec!["t".into()], ..Default::default() }).await;
+        assert_eq!([deleted.responses[0].error_code, self.create("t", 2, &[]).await], [ErrorCode::None; 2]);
     }
 
     /// Produces to partition 0 of `t`, and returns the offset.
@@ -166,39 +172,42 @@ impl TestClient {
 
     /// The offsets and values in partition 0 of `t`, from the batch with this offset on.
     pub async fn read(&mut self, offset: i64) -> Vec<(i64, String)> {
-        values(&self.call(fetch(&[(0, offset)], 0)).await.topics[0].partitions[0])
+        values(&self.call(fetch(&[(0, offset)], 0)).await.responses[0].partitions[0])
     }
 
     /// The values in partition 0 of `t`, for `read_committed`.
     pub async fn read_committed(&mut self) -> Vec<String> {
         let response = self.call(FetchRequest { isolation_level: 1, ..fetch(&[(0, 0)], 0) }).await;
-        values(&response.topics[0].partitions[0]).into_iter().map(|(_, value)| value).collect()
+        values(&response.responses[0].partitions[0]).into_iter().map(|(_, value)| value).collect()
     }
 
     /// The offset in partition 0 of `t` for a time, or for what stands in place of one.
     pub async fn offset_at(&mut self, isolation_level: i8, time_ms: i64) -> Result<i64, ErrorCode> {
-        let partitions = vec![ListOffsetsPartition { time_ms, ..Default::default() }];
+        let partitions = vec![ListOffsetsPartition { timestamp: time_ms, ..Default::default() }];
         let topics = vec![ListOffsetsTopic { name: "t".into(), partitions }];
         let response = self.call(ListOffsetsRequest { topics, isolation_level, ..Default::default() }).await;
         let partition = &response.topics[0].partitions[0];
-        outcome(partition.error, partition.offset)
+        outcome(partition.error_code, partition.offset)
     }
 
     /// The end of a partition of `t`, for `read_uncommitted`.
     pub async fn end_of(&mut self, index: i32) -> Result<i64, ErrorCode> {
-        let partitions = vec![ListOffsetsPartition { index, time_ms: -1, ..Default::default() }];
+        let partitions =
+            vec![ListOffsetsPartition { partition_index: index, timestamp: -1, ..Default::default() }];
         let topics = vec![ListOffsetsTopic { name: "t".into(), partitions }];
         let response = self.call(ListOffsetsRequest { topics, ..Default::default() }).await;
         let partition = &response.topics[0].partitions[0];
-        outcome(partition.error, partition.offset)
+        outcome(partition.error_code, partition.offset)
     }
 
     /// Changes a setting of `t`.
     pub async fn set(&mut self, name: &str, value: &str) -> ErrorCode {
-        let configs = vec![ConfigChange { name: name.into(), operation: 0, value: Some(value.into()) }];
-        let resources = vec![ChangedConfigs { kind: 2, name: "t".into(), configs }];
-        self.call(IncrementalAlterConfigsRequest { resources, only_validates: false }).await.resources[0]
-            .error
+        let configs =
+            vec![AlterableConfig { name: name.into(), config_operation: 0, value: Some(value.into()) }];
+        let resources =
+            vec![IncrementalAlterConfigsResource { resource_type: 2, resource_name: "t".into(), configs }];
+        self.call(IncrementalAlterConfigsRequest { resources, validate_only: false }).await.responses[0]
+            .error_code
     }
 
     /// [`Self::committed`], after offsets with a retention of 1 ms have gone.
@@ -212,12 +221,12 @@ impl TestClient {
     /// The offset that the group `g` has committed for partition 0 of `t`.
     pub async fn committed(&mut self) -> Result<i64, ErrorCode> {
         let topics = Some(vec![TopicPartitions { name: "t".into(), partitions: vec![0] }]);
-        let groups = vec![OffsetFetchGroup { group: "g".into(), topics, ..Default::default() }];
+        let groups = vec![OffsetFetchRequestGroup { group_id: "g".into(), topics, ..Default::default() }];
         let response =
-            self.call(OffsetFetchRequest { groups, requires_stable: true, ..Default::default() }).await;
-        outcome(response.groups[0].error, ())?;
+            self.call(OffsetFetchRequest { groups, require_stable: true, ..Default::default() }).await;
+        outcome(response.groups[0].error_code, ())?;
         let partition = &response.groups[0].topics[0].partitions[0];
-        outcome(partition.error, partition.offset)
+        outcome(partition.error_code, partition.committed_offset)
     }
 }
 
@@ -264,31 +273,32 @@ pub fn batch(values: &[&str]) -> Bytes {
 }
 
 pub fn produce(index: i32, records: Bytes) -> ProduceRequest {
-    let topic = ProduceTopic { name: "t".into(), partitions: vec![ProducePartition { index, records }] };
-    ProduceRequest { acks: -1, topics: vec![topic], ..Default::default() }
+    let topic =
+        TopicProduceData { name: "t".into(), partition_data: vec![PartitionProduceData { index, records }] };
+    ProduceRequest { acks: -1, topic_data: vec![topic], ..Default::default() }
 }
 
 pub fn produced(response: &ProduceResponse) -> Result<i64, ErrorCode> {
-    let partition = &response.topics[0].partitions[0];
-    outcome(partition.error, partition.base_offset)
+    let partition = &response.responses[0].partition_responses[0];
+    outcome(partition.error_code, partition.base_offset)
 }
 
 /// Fetches these partitions of `t` from these offsets.
 pub fn fetch(positions: &[(i32, i64)], wait_ms: i32) -> FetchRequest {
     let partitions = positions.iter().map(|&(index, offset)| FetchPartition {
-        index,
-        offset,
-        bytes_max: 1 << 20,
+        partition: index,
+        fetch_offset: offset,
+        partition_max_bytes: 1 << 20,
         ..Default::default()
     });
-    let topics = vec![FetchTopic { name: "t".into(), id: 0, partitions: partitions.collect() }];
-    FetchRequest { wait_ms, bytes_min: 1, bytes_max: 50 << 20, topics, ..Default::default() }
+    let topics = vec![FetchTopic { topic: "t".into(), topic_id: 0, partitions: partitions.collect() }];
+    FetchRequest { max_wait_ms: wait_ms, min_bytes: 1, max_bytes: 50 << 20, topics, ..Default::default() }
 }
 
-pub fn values(partition: &FetchedPartition) -> Vec<(i64, String)> {
-    assert_eq!(partition.error, ErrorCode::None);
+pub fn values(partition: &FetchPartitionData) -> Vec<(i64, String)> {
+    assert_eq!(partition.error_code, ErrorCode::None);
     let (mut rest, mut values) = (partition.records.to_bytes(), Vec::new());
-    let mut aborted = partition.aborted.clone();
+    let mut aborted = partition.aborted_transactions.clone();
     while !rest.is_empty() {
         let batch = RecordBatch::split_from(&mut rest).unwrap();
         // As a consumer does, this leaves out a producer's batches from an aborted one up to the marker.

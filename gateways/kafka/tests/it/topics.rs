@@ -7,10 +7,12 @@ use phalanx_gateway_kafka::codec::messages::*;
 use crate::support::*;
 
 async fn partitions(client: &mut TestClient, name: &str, allows_creation: bool) -> Result<usize, ErrorCode> {
-    let topics = Some(vec![TopicName { name: name.into(), id: 0 }]);
-    let topic =
-        &client.call(MetadataRequest { topics, allows_creation, ..Default::default() }).await.topics[0];
-    outcome(topic.error, topic.partitions.len())
+    let topics = Some(vec![MetadataRequestTopic { name: name.into(), topic_id: 0 }]);
+    let topic = &client
+        .call(MetadataRequest { topics, allow_auto_topic_creation: allows_creation, ..Default::default() })
+        .await
+        .topics[0];
+    outcome(topic.error_code, topic.partitions.len())
 }
 
 #[tokio::test(start_paused = true)]
@@ -65,20 +67,25 @@ async fn a_name_collides_with_one_that_differs_in_dots_and_underscores_until_tha
     fixture.successor().create("a.b", 1, &[]).await;
     assert_eq!(client.create("a_b", 1, &[]).await, ErrorCode::InvalidTopic);
     assert_eq!(partitions(&mut client, "a_b", true).await, Err(ErrorCode::InvalidTopic));
-    client.call(DeleteTopicsRequest { names: vec!["a.b".into()], ..Default::default() }).await;
+    client.call(DeleteTopicsRequest { topic_names: vec!["a.b".into()], ..Default::default() }).await;
     assert_eq!(client.create("a_b", 1, &[]).await, ErrorCode::None);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_topic_that_is_named_twice_is_neither_created_nor_grown_nor_deleted() {
     let (_fixture, mut client) = Fixture::start(&[]).await;
-    let topics = vec![NewTopic { name: "u".into(), ..Default::default() }; 2];
+    let topics = vec![CreatableTopic { name: "u".into(), ..Default::default() }; 2];
     let created = client.call(CreateTopicsRequest { topics, ..Default::default() }).await.topics;
-    let topics = vec![NewPartitions { name: "t".into(), count: 3, assignments: None }; 2];
-    let grown = client.call(CreatePartitionsRequest { topics, ..Default::default() }).await.topics;
-    let deleted =
-        client.call(DeleteTopicsRequest { names: vec!["t".into(); 2], ..Default::default() }).await.topics;
-    assert_eq!([created[0].error, grown[0].error, deleted[0].error], [ErrorCode::InvalidRequest; 3]);
+    let topics = vec![CreatePartitionsTopic { name: "t".into(), count: 3, assignments: None }; 2];
+    let grown = client.call(CreatePartitionsRequest { topics, ..Default::default() }).await.results;
+    let deleted = client
+        .call(DeleteTopicsRequest { topic_names: vec!["t".into(); 2], ..Default::default() })
+        .await
+        .responses;
+    assert_eq!(
+        [created[0].error_code, grown[0].error_code, deleted[0].error_code],
+        [ErrorCode::InvalidRequest; 3]
+    );
     assert_eq!(partitions(&mut client, "t", false).await, Ok(2));
     assert_eq!(partitions(&mut client, "u", false).await, Err(ErrorCode::UnknownTopicOrPartition));
 }
@@ -94,16 +101,17 @@ async fn an_assignment_names_each_partition_and_only_brokers_that_exist() {
         (1, vec![1], invalid),
         (0, vec![1], ErrorCode::None),
     ] {
-        let assignments = vec![ReplicaAssignment { index, brokers: brokers.clone() }];
-        let topics = vec![NewTopic { name: "u".into(), assignments, ..Default::default() }];
+        let assignments =
+            vec![CreatableReplicaAssignment { partition_index: index, broker_ids: brokers.clone() }];
+        let topics = vec![CreatableTopic { name: "u".into(), assignments, ..Default::default() }];
         assert_eq!(
-            client.call(CreateTopicsRequest { topics, ..Default::default() }).await.topics[0].error,
+            client.call(CreateTopicsRequest { topics, ..Default::default() }).await.topics[0].error_code,
             error
         );
-        let assignments = Some(vec![BrokerList { brokers }]);
-        let topics = vec![NewPartitions { name: "t".into(), count: 3 + index, assignments }];
+        let assignments = Some(vec![CreatePartitionsAssignment { broker_ids: brokers }]);
+        let topics = vec![CreatePartitionsTopic { name: "t".into(), count: 3 + index, assignments }];
         assert_eq!(
-            client.call(CreatePartitionsRequest { topics, ..Default::default() }).await.topics[0].error,
+            client.call(CreatePartitionsRequest { topics, ..Default::default() }).await.results[0].error_code,
             error
         );
     }

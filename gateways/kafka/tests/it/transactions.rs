@@ -21,9 +21,13 @@ pub struct TestProducer {
 impl TestProducer {
     pub async fn init(mut client: TestClient) -> Self {
         let timeout_ms = TIMEOUT.as_millis() as i32;
-        let request =
-            InitProducerIdRequest { transactional_id: Some("x".into()), timeout_ms, ..Default::default() };
-        let InitProducerIdResponse { error, producer_id, epoch, .. } = client.call(request).await;
+        let request = InitProducerIdRequest {
+            transactional_id: Some("x".into()),
+            transaction_timeout_ms: timeout_ms,
+            ..Default::default()
+        };
+        let InitProducerIdResponse { error_code: error, producer_id, producer_epoch: epoch, .. } =
+            client.call(request).await;
         assert_eq!(error, ErrorCode::None);
         Self { client, producer_id, epoch, sequences: [0; 2] }
     }
@@ -38,14 +42,14 @@ impl TestProducer {
         let added = self
             .client
             .call(AddPartitionsToTxnRequest {
-                transactional_id,
-                producer_id,
-                epoch,
-                topics,
+                v3_and_below_transactional_id: transactional_id,
+                v3_and_below_producer_id: producer_id,
+                v3_and_below_producer_epoch: epoch,
+                v3_and_below_topics: topics,
                 ..Default::default()
             })
             .await;
-        assert_eq!(added.topics[0].partitions[0].error, ErrorCode::None);
+        assert_eq!(added.results_by_topic_v3_and_below[0].partitions[0].error_code, ErrorCode::None);
     }
 
     pub async fn produce(&mut self, partition: usize, value: &str) -> Result<i64, ErrorCode> {
@@ -75,29 +79,30 @@ impl TestProducer {
     pub async fn stage(&mut self, value: &str, offset: i64) {
         self.add(&[0]).await;
         self.produce(0, value).await.unwrap();
-        let partitions = vec![TxnCommitPartition { offset, ..Default::default() }];
+        let partitions =
+            vec![TxnOffsetCommitRequestPartition { committed_offset: offset, ..Default::default() }];
         let request = TxnOffsetCommitRequest {
             transactional_id: "x".into(),
-            group: "g".into(),
+            group_id: "g".into(),
             producer_id: self.producer_id,
-            epoch: self.epoch,
-            topics: vec![TxnCommitTopic { name: "t".into(), partitions }],
+            producer_epoch: self.epoch,
+            topics: vec![TxnOffsetCommitRequestTopic { name: "t".into(), partitions }],
             ..Default::default()
         };
-        assert_eq!(self.client.call(request).await.topics[0].partitions[0].error, ErrorCode::None);
+        assert_eq!(self.client.call(request).await.topics[0].partitions[0].error_code, ErrorCode::None);
     }
 
     pub fn ending(&self, commits: bool) -> EndTxnRequest {
         EndTxnRequest {
             transactional_id: "x".into(),
             producer_id: self.producer_id,
-            epoch: self.epoch,
-            commits,
+            producer_epoch: self.epoch,
+            committed: commits,
         }
     }
 
     pub async fn end(&mut self, commits: bool) -> ErrorCode {
-        self.client.call(self.ending(commits)).await.error
+        self.client.call(self.ending(commits)).await.error_code
     }
 }
 
@@ -176,11 +181,12 @@ async fn a_replaced_coordinator_neither_begins_a_transaction_nor_fences_a_produc
     let mut replaced = std::mem::replace(&mut producer.client, fixture.successor());
     assert_eq!(producer.end(true).await, ErrorCode::None);
     let (transactional_id, producer_id, epoch) = ("x".to_owned(), producer.producer_id, producer.epoch);
-    let begin = AddOffsetsToTxnRequest { transactional_id, producer_id, epoch, group: "g".into() };
-    assert_eq!(replaced.call(begin).await.error, ErrorCode::NotCoordinator);
+    let begin =
+        AddOffsetsToTxnRequest { transactional_id, producer_id, producer_epoch: epoch, group_id: "g".into() };
+    assert_eq!(replaced.call(begin).await.error_code, ErrorCode::NotCoordinator);
 
     let newer = TestProducer::init(fixture.successor()).await;
-    assert_eq!(producer.client.call(newer.ending(false)).await.error, ErrorCode::NotCoordinator);
+    assert_eq!(producer.client.call(newer.ending(false)).await.error_code, ErrorCode::NotCoordinator);
 }
 
 #[tokio::test(start_paused = true)]
@@ -281,10 +287,10 @@ async fn an_idle_transactional_id_makes_room_for_a_new_one_and_a_busy_one_does_n
     let init = async |id: &str| {
         let request = InitProducerIdRequest {
             transactional_id: Some(id.into()),
-            timeout_ms: 1000,
+            transaction_timeout_ms: 1000,
             ..Default::default()
         };
-        gateway.connect().call(request).await.error
+        gateway.connect().call(request).await.error_code
     };
     let mut busy = TestProducer::init(gateway.connect()).await;
     busy.stage("a", 1).await;
@@ -294,11 +300,11 @@ async fn an_idle_transactional_id_makes_room_for_a_new_one_and_a_busy_one_does_n
     }
     let lasting = |id: &str| InitProducerIdRequest {
         transactional_id: Some(id.into()),
-        timeout_ms: 900_000,
+        transaction_timeout_ms: 900_000,
         ..Default::default()
     };
     for (id, error) in [("4", ErrorCode::None), ("5", ErrorCode::PolicyViolation)] {
-        assert_eq!(gateway.connect().call(lasting(id)).await.error, error);
+        assert_eq!(gateway.connect().call(lasting(id)).await.error_code, error);
     }
     assert_eq!(busy.end(true).await, ErrorCode::None);
 }
@@ -307,16 +313,20 @@ async fn an_idle_transactional_id_makes_room_for_a_new_one_and_a_busy_one_does_n
 async fn a_partition_can_be_verified_without_being_added() {
     let (fixture, mut client) = Fixture::start(&[]).await;
     let TestProducer { producer_id, epoch, .. } = TestProducer::init(fixture.gateway.connect()).await;
-    let step = |only_verifies| TxnPartitions {
+    let step = |only_verifies| AddPartitionsToTxnTransaction {
         transactional_id: "x".into(),
         producer_id,
-        epoch,
-        only_verifies,
+        producer_epoch: epoch,
+        verify_only: only_verifies,
         topics: vec![TopicPartitions { name: "t".into(), partitions: vec![1] }],
     };
     let transactions = [true, true, false, true].map(step).into();
     let response = client.call_in(5, AddPartitionsToTxnRequest { transactions, ..Default::default() }).await;
-    let errors: Vec<_> = response.transactions.iter().map(|one| one.topics[0].partitions[0].error).collect();
+    let errors: Vec<_> = response
+        .results_by_transaction
+        .iter()
+        .map(|one| one.topic_results[0].partitions[0].error_code)
+        .collect();
     assert_eq!(errors, [[ErrorCode::TransactionAbortable; 2], [ErrorCode::None; 2]].concat());
 }
 

@@ -85,7 +85,7 @@ impl Adapter for Kafka {
             take(&self.native, SUBSCRIPTION).await;
             let response = self.client.call(fetch(&[(0, self.next_offset)], 0)).await;
             self.next_offset += 1;
-            let mut records = response.topics[0].partitions[0].records.to_bytes();
+            let mut records = response.responses[0].partitions[0].records.to_bytes();
             self.last = RecordBatch::split_from(&mut records).unwrap().records().unwrap().remove(0).1;
             let mut shown = Shown::default();
             shown.claims.extend(self.last.key.clone());

@@ -4,49 +4,59 @@ use crate::codec::ErrorCode;
 use crate::codec::wire::messages;
 
 messages! {
+    /// `DescribeAclsRequest` and `DeleteAclsFilter`, which have the same fields.
     AclFilter {
-        kind: i8 = 1,
-        name: Option<String>,
-        pattern: i8 [1..] = 3,
-        principal: Option<String>,
-        host: Option<String>,
+        resource_type_filter: i8 = 1,
+        resource_name_filter: Option<String>,
+        pattern_type_filter: i8 [1..] = 3,
+        principal_filter: Option<String>,
+        host_filter: Option<String>,
         operation: i8 = 1,
-        permission: i8 = 1,
+        permission_type: i8 = 1,
     }
     DescribeAclsResponse {
-        throttle_ms: i32,
-        error: ErrorCode,
-        message: Option<String>,
-        resources: Vec<ResourceAcls>,
+        throttle_time_ms: i32,
+        error_code: ErrorCode,
+        error_message: Option<String>,
+        resources: Vec<DescribeAclsResource>,
     }
-    ResourceAcls { kind: i8, name: String, pattern: i8 [1..] = 3, acls: Vec<AclEntry> }
-    AclEntry { principal: String, host: String, operation: i8, permission: i8 }
+    DescribeAclsResource {
+        resource_type: i8,
+        resource_name: String,
+        pattern_type: i8 [1..] = 3,
+        acls: Vec<AclDescription>,
+    }
+    AclDescription { principal: String, host: String, operation: i8, permission_type: i8 }
 
-    CreateAclsRequest { acls: Vec<Acl> }
-    Acl {
-        kind: i8,
-        name: String,
-        pattern: i8 [1..] = 3,
+    CreateAclsRequest { creations: Vec<AclCreation> }
+    AclCreation {
+        resource_type: i8,
+        resource_name: String,
+        resource_pattern_type: i8 [1..] = 3,
         principal: String,
         host: String,
         operation: i8,
-        permission: i8,
+        permission_type: i8,
     }
-    CreateAclsResponse { throttle_ms: i32, results: Vec<CreatedAcl> }
-    CreatedAcl { error: ErrorCode, message: Option<String> }
+    CreateAclsResponse { throttle_time_ms: i32, results: Vec<AclCreationResult> }
+    AclCreationResult { error_code: ErrorCode, error_message: Option<String> }
 
     DeleteAclsRequest { filters: Vec<AclFilter> }
-    DeleteAclsResponse { throttle_ms: i32, results: Vec<DeletedAcls> }
-    DeletedAcls { error: ErrorCode, message: Option<String>, acls: Vec<DeletedAcl> }
-    DeletedAcl {
-        error: ErrorCode,
-        message: Option<String>,
-        kind: i8,
-        name: String,
-        pattern: i8 [1..] = 3,
+    DeleteAclsResponse { throttle_time_ms: i32, filter_results: Vec<DeleteAclsFilterResult> }
+    DeleteAclsFilterResult {
+        error_code: ErrorCode,
+        error_message: Option<String>,
+        matching_acls: Vec<DeleteAclsMatchingAcl>,
+    }
+    DeleteAclsMatchingAcl {
+        error_code: ErrorCode,
+        error_message: Option<String>,
+        resource_type: i8,
+        resource_name: String,
+        pattern_type: i8 [1..] = 3,
         principal: String,
         host: String,
         operation: i8,
-        permission: i8,
+        permission_type: i8,
     }
 }

@@ -1,4 +1,4 @@
-//! Versions, logins and metadata.
+//! `ApiVersions`, SASL authentication, `Metadata` and `FindCoordinator`.
 
 use bytes::Bytes;
 
@@ -6,76 +6,81 @@ use crate::codec::wire::messages;
 use crate::codec::{ErrorCode, Uuid};
 
 messages! {
-    ApiVersionsRequest { software_name: String [3..], software_version: String [3..] }
-    ApiVersionsResponse { error: ErrorCode, apis: Vec<ApiRange>, throttle_ms: i32 [1..] } + {
-        0 => supported_features: Vec<SupportedFeature>,
+    ApiVersionsRequest { client_software_name: String [3..], client_software_version: String [3..] }
+    ApiVersionsResponse {
+        error_code: ErrorCode,
+        api_keys: Vec<ApiVersion>,
+        throttle_time_ms: i32 [1..],
+    } + {
+        0 => supported_features: Vec<SupportedFeatureKey>,
         1 => finalized_features_epoch: i64 = -1,
-        2 => finalized_features: Vec<FinalizedFeature>,
+        2 => finalized_features: Vec<FinalizedFeatureKey>,
     }
-    SupportedFeature { name: String, min_version: i16, max_version: i16 }
-    FinalizedFeature { name: String, max_version_level: i16, min_version_level: i16 }
-    ApiRange { key: i16, version_min: i16, version_max: i16 }
+    SupportedFeatureKey { name: String, min_version: i16, max_version: i16 }
+    FinalizedFeatureKey { name: String, max_version_level: i16, min_version_level: i16 }
+    ApiVersion { api_key: i16, min_version: i16, max_version: i16 }
 
     SaslHandshakeRequest { mechanism: String }
-    SaslHandshakeResponse { error: ErrorCode, mechanisms: Vec<String> }
-    SaslAuthenticateRequest { token: Bytes }
+    SaslHandshakeResponse { error_code: ErrorCode, mechanisms: Vec<String> }
+    SaslAuthenticateRequest { auth_bytes: Bytes }
     SaslAuthenticateResponse {
-        error: ErrorCode,
-        message: Option<String>,
-        token: Bytes,
-        lifetime_ms: i64 [1..],
+        error_code: ErrorCode,
+        error_message: Option<String>,
+        auth_bytes: Bytes,
+        session_lifetime_ms: i64 [1..],
     }
 
     MetadataRequest {
-        topics: Option<Vec<TopicName>>,
-        allows_creation: bool [4..] = true,
-        with_cluster_operations: bool [8..11],
-        with_topic_operations: bool [8..],
+        topics: Option<Vec<MetadataRequestTopic>>,
+        allow_auto_topic_creation: bool [4..] = true,
+        include_cluster_authorized_operations: bool [8..11],
+        include_topic_authorized_operations: bool [8..],
     }
-    TopicName { id: Uuid [10..], name: String }
+    MetadataRequestTopic { topic_id: Uuid [10..], name: String }
     MetadataResponse {
-        throttle_ms: i32 [3..],
-        brokers: Vec<BrokerMetadata>,
+        throttle_time_ms: i32 [3..],
+        brokers: Vec<MetadataResponseBroker>,
         cluster_id: Option<String> [2..],
-        controller: i32 [1..],
-        topics: Vec<TopicMetadata>,
-        cluster_operations: i32 [8..11] = i32::MIN,
+        controller_id: i32 [1..],
+        topics: Vec<MetadataResponseTopic>,
+        cluster_authorized_operations: i32 [8..11] = i32::MIN,
     }
-    BrokerMetadata { id: i32, host: String, port: i32, rack: Option<String> [1..] }
-    TopicMetadata {
-        error: ErrorCode,
+    MetadataResponseBroker { node_id: i32, host: String, port: i32, rack: Option<String> [1..] }
+    MetadataResponseTopic {
+        error_code: ErrorCode,
         name: Option<String>,
-        id: Uuid [10..],
+        topic_id: Uuid [10..],
         is_internal: bool [1..],
-        partitions: Vec<PartitionMetadata>,
-        operations: i32 [8..] = i32::MIN,
+        partitions: Vec<MetadataResponsePartition>,
+        topic_authorized_operations: i32 [8..] = i32::MIN,
     }
-    PartitionMetadata {
-        error: ErrorCode,
-        index: i32,
-        leader: i32,
+    MetadataResponsePartition {
+        error_code: ErrorCode,
+        partition_index: i32,
+        leader_id: i32,
         leader_epoch: i32 [7..] = -1,
-        replicas: Vec<i32>,
-        in_sync_replicas: Vec<i32>,
+        replica_nodes: Vec<i32>,
+        isr_nodes: Vec<i32>,
         offline_replicas: Vec<i32> [5..],
     }
 
-    FindCoordinatorRequest { key: String [..4], key_type: i8 [1..], keys: Vec<String> [4..] }
+    FindCoordinatorRequest { key: String [..4], key_type: i8 [1..], coordinator_keys: Vec<String> [4..] }
     FindCoordinatorResponse {
-        throttle_ms: i32 [1..],
-        error: ErrorCode [..4],
-        message: Option<String> [1..4],
-        id: i32 [..4],
+        throttle_time_ms: i32 [1..],
+        error_code: ErrorCode [..4],
+        error_message: Option<String> [1..4],
+        node_id: i32 [..4],
         host: String [..4],
         port: i32 [..4],
-        coordinators: Vec<FoundCoordinator> [4..],
+        coordinators: Vec<FindCoordinatorResponseCoordinator> [4..],
     }
-    FoundCoordinator {
+    /// The `Coordinator` of `FindCoordinatorResponse`.
+    FindCoordinatorResponseCoordinator {
         key: String,
-        id: i32 = -1,
+        node_id: i32 = -1,
         host: String,
         port: i32 = -1,
-        error: ErrorCode,
-        message: Option<String>,
+        error_code: ErrorCode,
+        error_message: Option<String>,
     }
 }

@@ -1,76 +1,120 @@
-//! Administration that is done in another way here. The responses have only what an error needs: their
-//! arrays of `i8` are always empty.
+//! Admin APIs that the gateway declines, because Phalanx administers these things in another way.
+//!
+//! The responses have only the fields that an error needs. An array that is always empty is declared as
+//! `Vec<i8>`, whatever its elements are in Kafka.
 
 use bytes::Bytes;
 
-use super::QuorumListener;
+use super::Listener;
 use crate::codec::wire::messages;
 use crate::codec::{ErrorCode, Uuid};
 
 messages! {
     CreateDelegationTokenRequest {
-        owner_type: Option<String> [3..],
-        owner_name: Option<String> [3..],
-        renewers: Vec<TokenPrincipal>,
+        owner_principal_type: Option<String> [3..],
+        owner_principal_name: Option<String> [3..],
+        renewers: Vec<DescribeDelegationTokenOwner>,
         max_lifetime_ms: i64,
     }
-    TokenPrincipal { kind: String, name: String }
+    /// Also the `CreatableRenewers` of `CreateDelegationTokenRequest`.
+    DescribeDelegationTokenOwner { principal_type: String, principal_name: String }
     CreateDelegationTokenResponse {
-        error: ErrorCode,
-        owner_type: String,
-        owner_name: String,
-        requester_type: String [3..],
-        requester_name: String [3..],
-        issue_ms: i64 = -1,
-        expiry_ms: i64 = -1,
-        max_ms: i64 = -1,
+        error_code: ErrorCode,
+        principal_type: String,
+        principal_name: String,
+        token_requester_principal_type: String [3..],
+        token_requester_principal_name: String [3..],
+        issue_timestamp_ms: i64 = -1,
+        expiry_timestamp_ms: i64 = -1,
+        max_timestamp_ms: i64 = -1,
         token_id: String,
         hmac: Bytes,
-        throttle_ms: i32,
+        throttle_time_ms: i32,
     }
-    RenewDelegationTokenRequest { hmac: Bytes, period_ms: i64 }
-    ExpireDelegationTokenRequest { hmac: Bytes, period_ms: i64 }
-    TokenExpiryResponse { error: ErrorCode, expiry_ms: i64 = -1, throttle_ms: i32 }
-    DescribeDelegationTokenRequest { owners: Option<Vec<TokenPrincipal>> }
-    DescribeDelegationTokenResponse { error: ErrorCode, tokens: Vec<i8>, throttle_ms: i32 }
+    RenewDelegationTokenRequest { hmac: Bytes, renew_period_ms: i64 }
+    ExpireDelegationTokenRequest { hmac: Bytes, expiry_time_period_ms: i64 }
+    /// Also `ExpireDelegationTokenResponse`.
+    RenewDelegationTokenResponse {
+        error_code: ErrorCode,
+        expiry_timestamp_ms: i64 = -1,
+        throttle_time_ms: i32,
+    }
+    DescribeDelegationTokenRequest { owners: Option<Vec<DescribeDelegationTokenOwner>> }
+    DescribeDelegationTokenResponse { error_code: ErrorCode, tokens: Vec<i8>, throttle_time_ms: i32 }
 
-    DescribeClientQuotasRequest { components: Vec<QuotaFilter>, is_strict: bool }
-    QuotaFilter { entity_type: String, match_type: i8, name: Option<String> }
-    DeclinedListResponse { throttle_ms: i32, error: ErrorCode, message: Option<String>, entries: Vec<i8> }
-    AlterClientQuotasRequest { entries: Vec<QuotaChanges>, only_validates: bool }
-    QuotaChanges { entity: Vec<QuotaEntity>, changes: Vec<QuotaChange> }
-    QuotaEntity { entity_type: String, name: Option<String> }
-    QuotaChange { key: String, float_bits: i64, removes: bool }
-    AlterClientQuotasResponse { throttle_ms: i32, entries: Vec<AlteredQuota> }
-    AlteredQuota { error: ErrorCode, message: Option<String>, entity: Vec<QuotaEntity> }
+    DescribeClientQuotasRequest { components: Vec<ComponentData>, strict: bool }
+    ComponentData { entity_type: String, match_type: i8, r#match: Option<String> }
+    /// `DescribeClientQuotasResponse`, and `DescribeUserScramCredentialsResponse`, whose last field is
+    /// `results`.
+    DeclinedListResponse {
+        throttle_time_ms: i32,
+        error_code: ErrorCode,
+        error_message: Option<String>,
+        entries: Vec<i8>,
+    }
+    AlterClientQuotasRequest { entries: Vec<AlterClientQuotasRequestEntry>, validate_only: bool }
+    /// The `EntryData` of `AlterClientQuotasRequest`.
+    AlterClientQuotasRequestEntry { entity: Vec<EntityData>, ops: Vec<OpData> }
+    EntityData { entity_type: String, entity_name: Option<String> }
+    /// `value` holds the bits of a `float64`.
+    OpData { key: String, value: i64, remove: bool }
+    AlterClientQuotasResponse { throttle_time_ms: i32, entries: Vec<AlterClientQuotasResponseEntry> }
+    /// The `EntryData` of `AlterClientQuotasResponse`.
+    AlterClientQuotasResponseEntry {
+        error_code: ErrorCode,
+        error_message: Option<String>,
+        entity: Vec<EntityData>,
+    }
 
-    DescribeScramUsersRequest { users: Option<Vec<ScramUser>> }
-    ScramUser { name: String }
-    AlterScramUsersRequest { deletions: Vec<ScramDeletion>, upsertions: Vec<ScramUpsertion> }
-    ScramDeletion { name: String, mechanism: i8 }
-    ScramUpsertion { name: String, mechanism: i8, iterations: i32, salt: Bytes, salted_password: Bytes }
-    AlterScramUsersResponse { throttle_ms: i32, results: Vec<NamedOutcome> }
-    NamedOutcome { name: String, error: ErrorCode, message: Option<String> }
+    DescribeUserScramCredentialsRequest { users: Option<Vec<UserName>> }
+    UserName { name: String }
+    AlterUserScramCredentialsRequest {
+        deletions: Vec<ScramCredentialDeletion>,
+        upsertions: Vec<ScramCredentialUpsertion>,
+    }
+    ScramCredentialDeletion { name: String, mechanism: i8 }
+    ScramCredentialUpsertion {
+        name: String,
+        mechanism: i8,
+        iterations: i32,
+        salt: Bytes,
+        salted_password: Bytes,
+    }
+    AlterUserScramCredentialsResponse { throttle_time_ms: i32, results: Vec<NamedResult> }
+    /// `AlterUserScramCredentialsResult` and `UpdatableFeatureResult`, whose first fields are `user` and
+    /// `feature`.
+    NamedResult { name: String, error_code: ErrorCode, error_message: Option<String> }
 
-    UpdateFeaturesRequest { timeout_ms: i32, updates: Vec<FeatureUpdate>, only_validates: bool [1..] }
-    FeatureUpdate { name: String, level: i16, allows_downgrade: bool [..1], upgrade_type: i8 [1..] = 1 }
+    UpdateFeaturesRequest {
+        timeout_ms: i32,
+        feature_updates: Vec<FeatureUpdateKey>,
+        validate_only: bool [1..],
+    }
+    FeatureUpdateKey {
+        feature: String,
+        max_version_level: i16,
+        allow_downgrade: bool [..1],
+        upgrade_type: i8 [1..] = 1,
+    }
     UpdateFeaturesResponse {
-        throttle_ms: i32,
-        error: ErrorCode,
-        message: Option<String>,
-        results: Vec<NamedOutcome> [..2],
+        throttle_time_ms: i32,
+        error_code: ErrorCode,
+        error_message: Option<String>,
+        results: Vec<NamedResult> [..2],
     }
 
-    UnregisterBrokerRequest { id: i32 }
-    UnregisterControllerRequest { id: i32 }
+    UnregisterBrokerRequest { broker_id: i32 }
+    UnregisterControllerRequest { controller_id: i32 }
     AddRaftVoterRequest {
         cluster_id: Option<String>,
         timeout_ms: i32,
-        id: i32,
-        directory_id: Uuid,
-        listeners: Vec<QuorumListener>,
-        awaits_commit: bool [1..] = true,
+        voter_id: i32,
+        voter_directory_id: Uuid,
+        listeners: Vec<Listener>,
+        ack_when_committed: bool [1..] = true,
     }
-    RemoveRaftVoterRequest { cluster_id: Option<String>, id: i32, directory_id: Uuid }
-    DeclinedResponse { throttle_ms: i32, error: ErrorCode, message: Option<String> }
+    RemoveRaftVoterRequest { cluster_id: Option<String>, voter_id: i32, voter_directory_id: Uuid }
+    /// `UnregisterBrokerResponse`, `UnregisterControllerResponse`, `AddRaftVoterResponse` and
+    /// `RemoveRaftVoterResponse`.
+    DeclinedResponse { throttle_time_ms: i32, error_code: ErrorCode, error_message: Option<String> }
 }

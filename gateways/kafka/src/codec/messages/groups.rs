@@ -1,147 +1,182 @@
-//! Consumer groups and their offsets.
+//! The classic group protocol, committed offsets and group administration.
 
 use bytes::Bytes;
 
-use super::{PartitionsById, TopicPartitions};
+use super::{TopicIdPartitions, TopicPartitions};
 use crate::codec::wire::messages;
 use crate::codec::{ErrorCode, Uuid};
 
 messages! {
     JoinGroupRequest {
-        group: String,
+        group_id: String,
         session_timeout_ms: i32,
         rebalance_timeout_ms: i32 [1..] = -1,
-        member: String,
-        instance: Option<String> [5..],
+        member_id: String,
+        group_instance_id: Option<String> [5..],
         protocol_type: String,
-        protocols: Vec<GroupProtocol>,
+        protocols: Vec<JoinGroupRequestProtocol>,
         reason: Option<String> [8..],
     }
-    GroupProtocol { name: String, metadata: Bytes }
+    JoinGroupRequestProtocol { name: String, metadata: Bytes }
     JoinGroupResponse {
-        throttle_ms: i32 [2..],
-        error: ErrorCode,
-        generation: i32 = -1,
+        throttle_time_ms: i32 [2..],
+        error_code: ErrorCode,
+        generation_id: i32 = -1,
         protocol_type: Option<String> [7..],
-        protocol: Option<String>,
+        protocol_name: Option<String>,
         leader: String,
-        skips_assignment: bool [9..],
-        member: String,
-        members: Vec<JoinedMember>,
+        skip_assignment: bool [9..],
+        member_id: String,
+        members: Vec<JoinGroupResponseMember>,
     }
-    JoinedMember { member: String, instance: Option<String> [5..], metadata: Bytes }
+    JoinGroupResponseMember { member_id: String, group_instance_id: Option<String> [5..], metadata: Bytes }
 
     SyncGroupRequest {
-        group: String,
-        generation: i32,
-        member: String,
-        instance: Option<String> [3..],
+        group_id: String,
+        generation_id: i32,
+        member_id: String,
+        group_instance_id: Option<String> [3..],
         protocol_type: Option<String> [5..],
-        protocol: Option<String> [5..],
-        assignments: Vec<MemberAssignment>,
+        protocol_name: Option<String> [5..],
+        assignments: Vec<SyncGroupRequestAssignment>,
     }
-    MemberAssignment { member: String, assignment: Bytes }
+    SyncGroupRequestAssignment { member_id: String, assignment: Bytes }
     SyncGroupResponse {
-        throttle_ms: i32 [1..],
-        error: ErrorCode,
+        throttle_time_ms: i32 [1..],
+        error_code: ErrorCode,
         protocol_type: Option<String> [5..],
-        protocol: Option<String> [5..],
+        protocol_name: Option<String> [5..],
         assignment: Bytes,
     }
 
-    HeartbeatRequest { group: String, generation: i32, member: String, instance: Option<String> [3..] }
-    HeartbeatResponse { throttle_ms: i32 [1..], error: ErrorCode }
+    HeartbeatRequest {
+        group_id: String,
+        generation_id: i32,
+        member_id: String,
+        group_instance_id: Option<String> [3..],
+    }
+    HeartbeatResponse { throttle_time_ms: i32 [1..], error_code: ErrorCode }
 
-    LeaveGroupRequest { group: String, member: String [..3], members: Vec<LeavingMember> [3..] }
-    LeavingMember { member: String, instance: Option<String>, reason: Option<String> [5..] }
-    LeaveGroupResponse { throttle_ms: i32 [1..], error: ErrorCode, members: Vec<LeftMember> [3..] }
-    LeftMember { member: String, instance: Option<String>, error: ErrorCode }
+    LeaveGroupRequest { group_id: String, member_id: String [..3], members: Vec<MemberIdentity> [3..] }
+    MemberIdentity { member_id: String, group_instance_id: Option<String>, reason: Option<String> [5..] }
+    LeaveGroupResponse {
+        throttle_time_ms: i32 [1..],
+        error_code: ErrorCode,
+        members: Vec<MemberResponse> [3..],
+    }
+    MemberResponse { member_id: String, group_instance_id: Option<String>, error_code: ErrorCode }
 
+    /// Kafka's `topics` is split in two fields here, because version 10 replaces topic names with ids.
     OffsetCommitRequest {
-        group: String,
-        generation: i32 [1..] = -1,
-        member: String [1..],
-        instance: Option<String> [7..],
-        retention_ms: i64 [2..5] = -1,
-        topics: Vec<CommitTopic> [..10],
-        topics_by_id: Vec<CommitTopicById> [10..],
+        group_id: String,
+        generation_id_or_member_epoch: i32 [1..] = -1,
+        member_id: String [1..],
+        group_instance_id: Option<String> [7..],
+        retention_time_ms: i64 [2..5] = -1,
+        topics: Vec<OffsetCommitRequestTopic> [..10],
+        topics_by_id: Vec<OffsetCommitRequestTopicById> [10..],
     }
-    CommitTopicById { id: Uuid, partitions: Vec<CommitPartition> }
-    CommitTopic { name: String, partitions: Vec<CommitPartition> }
-    CommitPartition {
-        index: i32,
-        offset: i64,
-        leader_epoch: i32 [6..] = -1,
-        time_ms: i64 [1..2] = -1,
-        metadata: String,
+    /// `OffsetCommitRequestTopic` from version 10 on.
+    OffsetCommitRequestTopicById { topic_id: Uuid, partitions: Vec<OffsetCommitRequestPartition> }
+    OffsetCommitRequestTopic { name: String, partitions: Vec<OffsetCommitRequestPartition> }
+    OffsetCommitRequestPartition {
+        partition_index: i32,
+        committed_offset: i64,
+        committed_leader_epoch: i32 [6..] = -1,
+        commit_timestamp: i64 [1..2] = -1,
+        committed_metadata: String,
     }
+    /// Kafka's `topics` is split in two fields, as in [`OffsetCommitRequest`].
     OffsetCommitResponse {
-        throttle_ms: i32 [3..],
-        topics: Vec<TopicErrors> [..10],
-        topics_by_id: Vec<TopicErrorsById> [10..],
+        throttle_time_ms: i32 [3..],
+        topics: Vec<TopicResult> [..10],
+        topics_by_id: Vec<OffsetCommitResponseTopicById> [10..],
     }
-    TopicErrorsById { id: Uuid, partitions: Vec<PartitionError> }
-    TopicErrors { name: String, partitions: Vec<PartitionError> }
-    PartitionError { index: i32, error: ErrorCode }
+    /// `OffsetCommitResponseTopic` from version 10 on.
+    OffsetCommitResponseTopicById { topic_id: Uuid, partitions: Vec<PartitionResult> }
+    /// An error code for each partition of a topic: `OffsetCommitResponseTopic`, `OffsetDeleteResponseTopic`,
+    /// `TxnOffsetCommitResponseTopic`, `AddPartitionsToTxnTopicResult` (`results_by_partition`),
+    /// `WritableTxnMarkerTopicResult` and `AlterReplicaLogDirTopicResult` (`topic_name`).
+    TopicResult { name: String, partitions: Vec<PartitionResult> }
+    /// The error code of one partition: `OffsetCommitResponsePartition`, `OffsetDeleteResponsePartition`,
+    /// `TxnOffsetCommitResponsePartition`, `AddPartitionsToTxnPartitionResult` (`partition_error_code`),
+    /// `WritableTxnMarkerPartitionResult` and `AlterReplicaLogDirPartitionResult`.
+    PartitionResult { partition_index: i32, error_code: ErrorCode }
 
     OffsetFetchRequest {
-        group: String [..8],
+        group_id: String [..8],
         topics: Option<Vec<TopicPartitions>> [..8],
-        groups: Vec<OffsetFetchGroup> [8..],
-        requires_stable: bool [7..],
+        groups: Vec<OffsetFetchRequestGroup> [8..],
+        require_stable: bool [7..],
     }
-    OffsetFetchGroup {
-        group: String,
-        member: Option<String> [9..],
-        epoch: i32 [9..] = -1,
+    /// Kafka's `topics` is split in two fields, as in [`OffsetCommitRequest`].
+    OffsetFetchRequestGroup {
+        group_id: String,
+        member_id: Option<String> [9..],
+        member_epoch: i32 [9..] = -1,
         topics: Option<Vec<TopicPartitions>> [..10],
-        topics_by_id: Option<Vec<PartitionsById>> [10..],
+        topics_by_id: Option<Vec<TopicIdPartitions>> [10..],
     }
     OffsetFetchResponse {
-        throttle_ms: i32 [3..],
-        topics: Vec<TopicOffsets> [..8],
-        error: ErrorCode [2..8],
-        groups: Vec<GroupOffsets> [8..],
+        throttle_time_ms: i32 [3..],
+        topics: Vec<OffsetFetchResponseTopic> [..8],
+        error_code: ErrorCode [2..8],
+        groups: Vec<OffsetFetchResponseGroup> [8..],
     }
-    GroupOffsets { group: String, topics: Vec<TopicOffsets>, error: ErrorCode }
-    TopicOffsets { name: String [..10], id: Uuid [10..], partitions: Vec<PartitionOffset> }
-    PartitionOffset {
-        index: i32,
-        offset: i64 = -1,
-        leader_epoch: i32 [5..] = -1,
+    OffsetFetchResponseGroup {
+        group_id: String,
+        topics: Vec<OffsetFetchResponseTopic>,
+        error_code: ErrorCode,
+    }
+    /// Also `OffsetFetchResponseTopics`, its name from version 8 on.
+    OffsetFetchResponseTopic {
+        name: String [..10],
+        topic_id: Uuid [10..],
+        partitions: Vec<OffsetFetchResponsePartition>,
+    }
+    /// Also `OffsetFetchResponsePartitions`, its name from version 8 on.
+    OffsetFetchResponsePartition {
+        partition_index: i32,
+        committed_offset: i64 = -1,
+        committed_leader_epoch: i32 [5..] = -1,
         metadata: String,
-        error: ErrorCode,
+        error_code: ErrorCode,
     }
 
-    OffsetDeleteRequest { group: String, topics: Vec<TopicPartitions> }
-    OffsetDeleteResponse { error: ErrorCode, throttle_ms: i32, topics: Vec<TopicErrors> }
+    OffsetDeleteRequest { group_id: String, topics: Vec<TopicPartitions> }
+    OffsetDeleteResponse { error_code: ErrorCode, throttle_time_ms: i32, topics: Vec<TopicResult> }
 
-    DescribeGroupsRequest { groups: Vec<String>, with_operations: bool [3..] }
-    DescribeGroupsResponse { throttle_ms: i32 [1..], groups: Vec<DescribedGroup> }
+    DescribeGroupsRequest { groups: Vec<String>, include_authorized_operations: bool [3..] }
+    DescribeGroupsResponse { throttle_time_ms: i32 [1..], groups: Vec<DescribedGroup> }
     DescribedGroup {
-        error: ErrorCode,
-        message: Option<String> [6..],
-        group: String,
-        state: String,
+        error_code: ErrorCode,
+        error_message: Option<String> [6..],
+        group_id: String,
+        group_state: String,
         protocol_type: String,
-        protocol: String,
-        members: Vec<DescribedMember>,
-        operations: i32 [3..] = i32::MIN,
+        protocol_data: String,
+        members: Vec<DescribedGroupMember>,
+        authorized_operations: i32 [3..] = i32::MIN,
     }
-    DescribedMember {
-        member: String,
-        instance: Option<String> [4..],
+    DescribedGroupMember {
+        member_id: String,
+        group_instance_id: Option<String> [4..],
         client_id: String,
         client_host: String,
-        metadata: Bytes,
-        assignment: Bytes,
+        member_metadata: Bytes,
+        member_assignment: Bytes,
     }
 
-    ListGroupsRequest { states: Vec<String> [4..], kinds: Vec<String> [5..] }
-    ListGroupsResponse { throttle_ms: i32 [1..], error: ErrorCode, groups: Vec<ListedGroup> }
-    ListedGroup { group: String, protocol_type: String, state: String [4..], kind: String [5..] }
+    ListGroupsRequest { states_filter: Vec<String> [4..], types_filter: Vec<String> [5..] }
+    ListGroupsResponse { throttle_time_ms: i32 [1..], error_code: ErrorCode, groups: Vec<ListedGroup> }
+    ListedGroup {
+        group_id: String,
+        protocol_type: String,
+        group_state: String [4..],
+        group_type: String [5..],
+    }
 
-    DeleteGroupsRequest { groups: Vec<String> }
-    DeleteGroupsResponse { throttle_ms: i32, groups: Vec<NamedError> }
-    NamedError { name: String, error: ErrorCode, message: Option<String> [3..] }
+    DeleteGroupsRequest { groups_names: Vec<String> }
+    DeleteGroupsResponse { throttle_time_ms: i32, results: Vec<DeletableGroupResult> }
+    DeletableGroupResult { group_id: String, error_code: ErrorCode, error_message: Option<String> [3..] }
 }

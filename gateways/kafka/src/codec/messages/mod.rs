@@ -1,4 +1,8 @@
-//! Requests and responses, with the fields of Kafka's schemas in the announced versions.
+//! Kafka's requests and responses, in the advertised versions.
+//!
+//! Structs and fields have the names in Kafka's message schemas (`common/message/*.json`), with fields in
+//! snake case. Where one struct serves several schemas, or the schemas use one name for different structs,
+//! its comment gives Kafka's names.
 #![allow(missing_docs, reason = "the protocol guide of Kafka describes each field")]
 
 mod acls;

@@ -1,140 +1,175 @@
-//! Share groups (KIP-932). A heartbeat has the same response as one of the consumer protocol.
+//! Share groups (KIP-932). `ShareGroupHeartbeat` has the same response as `ConsumerGroupHeartbeat`.
 
 use bytes::Bytes;
 
-use super::{DescribedAssignment, PartitionsById, TopicPartitions};
+use super::{DescribedAssignment, TopicIdPartitions, TopicPartitions};
 use crate::codec::wire::messages;
 use crate::codec::{ErrorCode, Uuid};
 
 messages! {
-    ShareHeartbeatRequest {
-        group: String,
-        member: String,
-        epoch: i32,
-        rack: Option<String>,
-        topics: Option<Vec<String>>,
+    ShareGroupHeartbeatRequest {
+        group_id: String,
+        member_id: String,
+        member_epoch: i32,
+        rack_id: Option<String>,
+        subscribed_topic_names: Option<Vec<String>>,
     }
 
-    DescribeSharesRequest { groups: Vec<String>, with_operations: bool }
-    DescribeSharesResponse { throttle_ms: i32, groups: Vec<DescribedShareGroup> }
+    ShareGroupDescribeRequest { group_ids: Vec<String>, include_authorized_operations: bool }
+    ShareGroupDescribeResponse { throttle_time_ms: i32, groups: Vec<DescribedShareGroup> }
+    /// The `DescribedGroup` of `ShareGroupDescribeResponse`.
     DescribedShareGroup {
-        error: ErrorCode,
-        message: Option<String>,
-        group: String,
-        state: String,
-        epoch: i32,
+        error_code: ErrorCode,
+        error_message: Option<String>,
+        group_id: String,
+        group_state: String,
+        group_epoch: i32,
         assignment_epoch: i32,
-        assignor: String,
-        members: Vec<DescribedShareMember>,
-        operations: i32 = i32::MIN,
+        assignor_name: String,
+        members: Vec<ShareGroupMember>,
+        authorized_operations: i32 = i32::MIN,
     }
-    DescribedShareMember {
-        member: String,
-        rack: Option<String>,
-        epoch: i32,
+    /// The `Member` of `ShareGroupDescribeResponse`.
+    ShareGroupMember {
+        member_id: String,
+        rack_id: Option<String>,
+        member_epoch: i32,
         client_id: String,
         client_host: String,
-        topics: Vec<String>,
+        subscribed_topic_names: Vec<String>,
         assignment: DescribedAssignment,
     }
 
     ShareFetchRequest {
-        group: String,
-        member: String,
-        session_epoch: i32,
-        wait_ms: i32,
-        bytes_min: i32,
-        bytes_max: i32,
-        records_max: i32,
+        group_id: String,
+        member_id: String,
+        share_session_epoch: i32,
+        max_wait_ms: i32,
+        min_bytes: i32,
+        max_bytes: i32,
+        max_records: i32,
         batch_size: i32,
-        acquire_mode: i8 [2..],
+        share_acquire_mode: i8 [2..],
         is_renew_ack: bool [2..],
-        topics: Vec<TopicAcks>,
-        forgotten: Vec<PartitionsById>,
+        topics: Vec<AcknowledgeTopic>,
+        forgotten_topics_data: Vec<TopicIdPartitions>,
     }
-    TopicAcks { id: Uuid, partitions: Vec<PartitionAcks> }
-    PartitionAcks { index: i32, batches: Vec<AckBatch> }
-    // An array of one byte for each offset, or one for all. As bytes it is not limited like other arrays.
-    AckBatch { first_offset: i64, last_offset: i64, types: Bytes }
+    /// Also the `FetchTopic` of `ShareFetchRequest`.
+    AcknowledgeTopic { topic_id: Uuid, partitions: Vec<AcknowledgePartition> }
+    /// Also the `FetchPartition` of `ShareFetchRequest`.
+    AcknowledgePartition { partition_index: i32, acknowledgement_batches: Vec<AcknowledgementBatch> }
+    /// `acknowledge_types` is an array with one `int8` for each offset, or one for all. It is decoded as
+    /// bytes, so that it does not count against the limit on array elements.
+    AcknowledgementBatch { first_offset: i64, last_offset: i64, acknowledge_types: Bytes }
     ShareFetchResponse {
-        throttle_ms: i32,
-        error: ErrorCode,
-        message: Option<String>,
-        lock_timeout_ms: i32,
-        topics: Vec<AcquiredTopic>,
-        endpoints: Vec<ShareEndpoint>,
+        throttle_time_ms: i32,
+        error_code: ErrorCode,
+        error_message: Option<String>,
+        acquisition_lock_timeout_ms: i32,
+        responses: Vec<ShareFetchableTopicResponse>,
+        node_endpoints: Vec<NodeEndpoint>,
     }
-    AcquiredTopic { id: Uuid, partitions: Vec<AcquiredPartition> }
-    AcquiredPartition {
-        index: i32,
-        error: ErrorCode,
-        message: Option<String>,
-        ack_error: ErrorCode,
-        ack_message: Option<String>,
-        leader: ShareLeader,
+    ShareFetchableTopicResponse { topic_id: Uuid, partitions: Vec<ShareFetchPartitionData> }
+    /// The `PartitionData` of `ShareFetchResponse`.
+    ShareFetchPartitionData {
+        partition_index: i32,
+        error_code: ErrorCode,
+        error_message: Option<String>,
+        acknowledge_error_code: ErrorCode,
+        acknowledge_error_message: Option<String>,
+        current_leader: LeaderIdAndEpoch,
         records: Bytes,
-        acquired: Vec<AcquiredRecords>,
+        acquired_records: Vec<AcquiredRecords>,
     }
     AcquiredRecords { first_offset: i64, last_offset: i64, delivery_count: i16 }
-    ShareLeader { id: i32 = -1, epoch: i32 = -1 }
-    ShareEndpoint { id: i32, host: String, port: i32, rack: Option<String> }
+    LeaderIdAndEpoch { leader_id: i32 = -1, leader_epoch: i32 = -1 }
+    NodeEndpoint { node_id: i32, host: String, port: i32, rack: Option<String> }
 
-    ShareAckRequest {
-        group: String,
-        member: String,
-        session_epoch: i32,
+    ShareAcknowledgeRequest {
+        group_id: String,
+        member_id: String,
+        share_session_epoch: i32,
         is_renew_ack: bool [2..],
-        topics: Vec<TopicAcks>,
+        topics: Vec<AcknowledgeTopic>,
     }
-    ShareAckResponse {
-        throttle_ms: i32,
-        error: ErrorCode,
-        message: Option<String>,
-        lock_timeout_ms: i32 [2..],
-        topics: Vec<AckedTopic>,
-        endpoints: Vec<ShareEndpoint>,
+    ShareAcknowledgeResponse {
+        throttle_time_ms: i32,
+        error_code: ErrorCode,
+        error_message: Option<String>,
+        acquisition_lock_timeout_ms: i32 [2..],
+        responses: Vec<ShareAcknowledgeTopicResponse>,
+        node_endpoints: Vec<NodeEndpoint>,
     }
-    AckedTopic { id: Uuid, partitions: Vec<AckedPartition> }
-    AckedPartition { index: i32, error: ErrorCode, message: Option<String>, leader: ShareLeader }
+    ShareAcknowledgeTopicResponse { topic_id: Uuid, partitions: Vec<ShareAcknowledgePartitionData> }
+    /// The `PartitionData` of `ShareAcknowledgeResponse`.
+    ShareAcknowledgePartitionData {
+        partition_index: i32,
+        error_code: ErrorCode,
+        error_message: Option<String>,
+        current_leader: LeaderIdAndEpoch,
+    }
 
-    ShareOffsetsRequest { groups: Vec<ShareOffsetsQuery> }
-    ShareOffsetsQuery { group: String, topics: Option<Vec<TopicPartitions>> }
-    ShareOffsetsResponse { throttle_ms: i32, groups: Vec<ShareGroupOffsets> }
-    ShareGroupOffsets {
-        group: String,
-        topics: Vec<ShareTopicOffsets>,
-        error: ErrorCode,
-        message: Option<String>,
+    DescribeShareGroupOffsetsRequest { groups: Vec<DescribeShareGroupOffsetsRequestGroup> }
+    DescribeShareGroupOffsetsRequestGroup { group_id: String, topics: Option<Vec<TopicPartitions>> }
+    DescribeShareGroupOffsetsResponse {
+        throttle_time_ms: i32,
+        groups: Vec<DescribeShareGroupOffsetsResponseGroup>,
     }
-    ShareTopicOffsets { name: String, id: Uuid, partitions: Vec<ShareOffset> }
-    ShareOffset {
-        index: i32,
+    DescribeShareGroupOffsetsResponseGroup {
+        group_id: String,
+        topics: Vec<DescribeShareGroupOffsetsResponseTopic>,
+        error_code: ErrorCode,
+        error_message: Option<String>,
+    }
+    DescribeShareGroupOffsetsResponseTopic {
+        topic_name: String,
+        topic_id: Uuid,
+        partitions: Vec<DescribeShareGroupOffsetsResponsePartition>,
+    }
+    DescribeShareGroupOffsetsResponsePartition {
+        partition_index: i32,
         start_offset: i64 = -1,
         leader_epoch: i32 = -1,
         lag: i64 [1..] = -1,
-        error: ErrorCode,
-        message: Option<String>,
+        error_code: ErrorCode,
+        error_message: Option<String>,
     }
 
-    AlterShareOffsetsRequest { group: String, topics: Vec<NewStartOffsets> }
-    NewStartOffsets { name: String, partitions: Vec<NewStartOffset> }
-    NewStartOffset { index: i32, start_offset: i64 }
-    AlterShareOffsetsResponse {
-        throttle_ms: i32,
-        error: ErrorCode,
-        message: Option<String>,
-        topics: Vec<AlteredShareTopic>,
+    AlterShareGroupOffsetsRequest { group_id: String, topics: Vec<AlterShareGroupOffsetsRequestTopic> }
+    AlterShareGroupOffsetsRequestTopic {
+        topic_name: String,
+        partitions: Vec<AlterShareGroupOffsetsRequestPartition>,
     }
-    AlteredShareTopic { name: String, id: Uuid, partitions: Vec<AlteredSharePartition> }
-    AlteredSharePartition { index: i32, error: ErrorCode, message: Option<String> }
+    AlterShareGroupOffsetsRequestPartition { partition_index: i32, start_offset: i64 }
+    AlterShareGroupOffsetsResponse {
+        throttle_time_ms: i32,
+        error_code: ErrorCode,
+        error_message: Option<String>,
+        responses: Vec<AlterShareGroupOffsetsResponseTopic>,
+    }
+    AlterShareGroupOffsetsResponseTopic {
+        topic_name: String,
+        topic_id: Uuid,
+        partitions: Vec<AlterShareGroupOffsetsResponsePartition>,
+    }
+    AlterShareGroupOffsetsResponsePartition {
+        partition_index: i32,
+        error_code: ErrorCode,
+        error_message: Option<String>,
+    }
 
-    DeleteShareOffsetsRequest { group: String, topics: Vec<ShareTopicName> }
-    ShareTopicName { name: String }
-    DeleteShareOffsetsResponse {
-        throttle_ms: i32,
-        error: ErrorCode,
-        message: Option<String>,
-        topics: Vec<DeletedShareTopic>,
+    DeleteShareGroupOffsetsRequest { group_id: String, topics: Vec<DeleteShareGroupOffsetsRequestTopic> }
+    DeleteShareGroupOffsetsRequestTopic { topic_name: String }
+    DeleteShareGroupOffsetsResponse {
+        throttle_time_ms: i32,
+        error_code: ErrorCode,
+        error_message: Option<String>,
+        responses: Vec<DeleteShareGroupOffsetsResponseTopic>,
     }
-    DeletedShareTopic { name: String, id: Uuid, error: ErrorCode, message: Option<String> }
+    DeleteShareGroupOffsetsResponseTopic {
+        topic_name: String,
+        topic_id: Uuid,
+        error_code: ErrorCode,
+        error_message: Option<String>,
+    }
 }

@@ -95,8 +95,8 @@ fn assign_uniformly(topics: &mut BTreeMap<Uuid, Topic>, members: &[Subscriber<'_
 
 impl Topic {
     fn assign_ranges(&mut self) {
-        let (share, rest) =
-            (self.owners.len() / self.subscribers.len(), self.owners.len() % self.subscribers.len());
+        let share = self.owners.len() / self.subscribers.len();
+        let rest = self.owners.len() % self.subscribers.len();
         let ranges =
             self.subscribers.iter().enumerate().flat_map(|(rank, member)| {
                 std::iter::repeat_n(Some(*member), share + usize::from(rank < rest))
@@ -144,7 +144,8 @@ mod tests {
     #[test]
     fn uniform_is_even_and_moves_only_to_who_comes_and_from_who_goes() {
         for count in 1..40 {
-            let (topics, mut before) = ([topics(&[count, 7, 1])], Vec::new());
+            let topics = [topics(&[count, 7, 1])];
+            let mut before = Vec::new();
             for is_joining in [[true; 9].as_slice(), &[false; 8]].concat() {
                 if is_joining {
                     before.push(Partitions::new())

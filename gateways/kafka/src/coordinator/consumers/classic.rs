@@ -92,10 +92,10 @@ impl Group {
         member.assigned.retain(|one| owned.contains(one) || member.target.contains(one));
         let member = self.consumers.reconcile(&id, self.row.generation, now);
         Ok(JoinGroupResponse {
-            generation: member.row.epoch,
+            generation_id: member.row.epoch,
             protocol_type: Some(join.protocol_type),
-            protocol: member.protocols().first().map(|first| first.name.clone()),
-            member: id,
+            protocol_name: member.protocols().first().map(|first| first.name.clone()),
+            member_id: id,
             ..Default::default()
         })
     }
@@ -120,7 +120,7 @@ impl Group {
         member.sync_due = None;
         Ok(SyncGroupResponse {
             protocol_type,
-            protocol,
+            protocol_name: protocol,
             assignment: member.classic_assignment(),
             ..Default::default()
         })

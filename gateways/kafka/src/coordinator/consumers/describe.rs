@@ -23,32 +23,36 @@ impl Consumers {
         }
     }
 
-    pub(super) fn describe(&self, epoch: i32) -> DescribedConsumers {
+    pub(super) fn describe(&self, epoch: i32) -> DescribedConsumerGroup {
         let topics: HashMap<_, _> = self.by_id.values().flat_map(|member| &member.topics).collect();
-        let with_name = |PartitionsById { id, partitions }| {
-            Some(AssignedTopic { id, name: topics.get(&id)?.0.clone(), partitions })
+        let with_name = |TopicIdPartitions { topic_id: id, partitions }| {
+            Some(DescribedTopicPartitions {
+                topic_id: id,
+                topic_name: topics.get(&id)?.0.clone(),
+                partitions,
+            })
         };
         let with_names = |partitions| DescribedAssignment {
-            topics: by_topic(partitions).into_iter().filter_map(with_name).collect(),
+            topic_partitions: by_topic(partitions).into_iter().filter_map(with_name).collect(),
         };
-        let members = self.by_id.values().map(|Consumer { row, assigned, target, .. }| DescribedConsumer {
-            member: row.id.clone(),
-            instance: row.instance.clone(),
-            epoch: row.epoch,
+        let members = self.by_id.values().map(|Consumer { row, assigned, target, .. }| ConsumerGroupMember {
+            member_id: row.id.clone(),
+            instance_id: row.instance.clone(),
+            member_epoch: row.epoch,
             client_id: row.client_id.clone(),
             client_host: row.client_host.clone(),
-            topics: row.names.clone(),
-            pattern: Some(row.pattern.clone()),
+            subscribed_topic_names: row.names.clone(),
+            subscribed_topic_regex: Some(row.pattern.clone()),
             assignment: with_names(assigned),
-            target: with_names(target),
-            rack: row.rack.clone(),
-            kind: i8::from(row.classic.is_none()),
+            target_assignment: with_names(target),
+            rack_id: row.rack.clone(),
+            member_type: i8::from(row.classic.is_none()),
         });
-        DescribedConsumers {
-            state: self.state(epoch).to_owned(),
-            epoch,
+        DescribedConsumerGroup {
+            group_state: self.state(epoch).to_owned(),
+            group_epoch: epoch,
             assignment_epoch: epoch,
-            assignor: self.assignor.name().to_owned(),
+            assignor_name: self.assignor.name().to_owned(),
             members: members.collect(),
             ..Default::default()
         }
@@ -58,18 +62,22 @@ impl Consumers {
     pub(crate) fn describe_as_classic(&self, epoch: i32) -> DescribedGroup {
         let group = self.describe(epoch);
         let members =
-            group.members.into_iter().zip(self.by_id.values()).map(|(one, member)| DescribedMember {
-                metadata: Subscription::write(&one.topics),
-                assignment: member.classic_assignment(),
-                member: one.member,
-                instance: one.instance,
+            group.members.into_iter().zip(self.by_id.values()).map(|(one, member)| DescribedGroupMember {
+                member_metadata: Subscription::write(&one.subscribed_topic_names),
+                member_assignment: member.classic_assignment(),
+                member_id: one.member_id,
+                group_instance_id: one.instance_id,
                 client_id: one.client_id,
                 client_host: one.client_host,
             });
         DescribedGroup {
-            state: if group.state == "Stable" { group.state } else { "CompletingRebalance".to_owned() },
+            group_state: if group.group_state == "Stable" {
+                group.group_state
+            } else {
+                "CompletingRebalance".to_owned()
+            },
             protocol_type: PROTOCOL_TYPE.to_owned(),
-            protocol: group.assignor,
+            protocol_data: group.assignor_name,
             members: members.collect(),
             ..Default::default()
         }

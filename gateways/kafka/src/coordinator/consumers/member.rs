@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 use super::{Heartbeat, JOIN_EPOCH, Partitions, SubscribedTopics};
 use crate::codec::Uuid;
-use crate::codec::messages::PartitionsById;
+use crate::codec::messages::TopicIdPartitions;
 use crate::coordinator::embedded::{ClassicAssignment, Subscription};
 use crate::coordinator::join::CLIENT_ID_BYTES_MAX;
 use crate::coordinator::rows::{ConsumerRow, ConsumerTopicRow, ProtocolRow};
@@ -45,8 +45,9 @@ pub(super) struct Consumer {
 impl Consumer {
     /// Restores a member from its row. Its timeouts restart at `now`.
     pub(super) fn from_row(mut row: ConsumerRow, now: Instant) -> Self {
-        let (mut topics, mut assigned, mut revoking) =
-            (SubscribedTopics::new(), Partitions::new(), Partitions::new());
+        let mut topics = SubscribedTopics::new();
+        let mut assigned = Partitions::new();
+        let mut revoking = Partitions::new();
         let mut epochs = BTreeMap::new();
         for topic in take(&mut row.topics) {
             let id = Uuid::from(topic.id_high) << 64 | Uuid::from(topic.id_low);
@@ -98,11 +99,11 @@ impl Consumer {
     pub(super) fn update(&mut self, heartbeat: Heartbeat<'_>) -> bool {
         let Heartbeat { request, topics, client_id, client_host, .. } = heartbeat;
         let mut row = self.row.clone();
-        if request.epoch == JOIN_EPOCH {
+        if request.member_epoch == JOIN_EPOCH {
             row = ConsumerRow {
-                group: request.group,
-                id: request.member,
-                instance: request.instance,
+                group: request.group_id,
+                id: request.member_id,
+                instance: request.instance_id,
                 client_id: client_id[..client_id.floor_char_boundary(CLIENT_ID_BYTES_MAX)].to_owned(),
                 client_host,
                 epoch: row.epoch,
@@ -111,10 +112,10 @@ impl Consumer {
         }
         row.rebalance_timeout_ms =
             u32::try_from(request.rebalance_timeout_ms).unwrap_or(row.rebalance_timeout_ms);
-        row.names = request.topics.unwrap_or(row.names);
-        row.pattern = request.pattern.unwrap_or(row.pattern);
-        row.rack = request.rack.or(row.rack);
-        row.assignor = request.assignor.or(row.assignor);
+        row.names = request.subscribed_topic_names.unwrap_or(row.names);
+        row.pattern = request.subscribed_topic_regex.unwrap_or(row.pattern);
+        row.rack = request.rack_id.or(row.rack);
+        row.assignor = request.server_assignor.or(row.assignor);
         let is_changed = row != self.row;
         self.row = row;
         topics.is_some_and(|topics| self.subscribe(topics)) || is_changed
@@ -145,8 +146,9 @@ impl Consumer {
     /// The member's assignment, encoded as the leader of a classic group would encode it.
     pub(super) fn classic_assignment(&self) -> Bytes {
         let subscription = self.protocols().first().and_then(|first| Subscription::read(&first.metadata));
-        let with_name =
-            |PartitionsById { id, partitions }| Some((self.topics.get(&id)?.0.clone(), partitions));
+        let with_name = |TopicIdPartitions { topic_id: id, partitions }| {
+            Some((self.topics.get(&id)?.0.clone(), partitions))
+        };
         let partitions = by_topic(&self.assigned).into_iter().filter_map(with_name).collect();
         ClassicAssignment::write(subscription.map_or(0, |read| read.version), &partitions)
     }
@@ -182,8 +184,8 @@ pub(super) fn member_bytes(text_bytes: usize, name_count: usize, topics: &Subscr
     size_of::<Consumer>() + text_bytes + ENTRY_BYTES * name_count + topic_bytes
 }
 
-pub(super) fn by_topic(partitions: &Partitions) -> Vec<PartitionsById> {
+pub(super) fn by_topic(partitions: &Partitions) -> Vec<TopicIdPartitions> {
     let mut topics: BTreeMap<Uuid, Vec<i32>> = BTreeMap::new();
     partitions.iter().for_each(|(id, index)| topics.entry(*id).or_default().push(*index));
-    topics.into_iter().map(|(id, partitions)| PartitionsById { id, partitions }).collect()
+    topics.into_iter().map(|(id, partitions)| TopicIdPartitions { topic_id: id, partitions }).collect()
 }

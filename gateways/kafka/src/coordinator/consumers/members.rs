@@ -13,7 +13,7 @@ use super::assignor::{Assignor, Subscriber};
 use super::member::{Consumer, PARTITION_BYTES, member_bytes};
 use super::{Heartbeat, JOIN_EPOCH, PAUSE_EPOCH, Partitions, SubscribedTopics};
 use crate::codec::ErrorCode;
-use crate::codec::messages::ConsumerHeartbeatRequest;
+use crate::codec::messages::ConsumerGroupHeartbeatRequest;
 use crate::config::Settings;
 use crate::coordinator::MemberClaim;
 use crate::coordinator::rows::{ConsumerRow, OffsetRow};
@@ -104,16 +104,17 @@ impl Consumers {
     /// An upper bound on how much a heartbeat increases [`Self::bytes`].
     pub(super) fn growth(&self, heartbeat: &Heartbeat<'_>) -> usize {
         let request = &heartbeat.request;
-        if request.epoch != JOIN_EPOCH && !self.by_id.contains_key(&request.member) {
+        if request.member_epoch != JOIN_EPOCH && !self.by_id.contains_key(&request.member_id) {
             return 0;
         }
-        let names = request.topics.as_deref().unwrap_or_default();
-        let optional = [&request.instance, &request.rack, &request.pattern].into_iter().flatten();
-        let texts = [&request.group, &request.member].into_iter().chain(optional).chain(names);
+        let names = request.subscribed_topic_names.as_deref().unwrap_or_default();
+        let optional =
+            [&request.instance_id, &request.rack_id, &request.subscribed_topic_regex].into_iter().flatten();
+        let texts = [&request.group_id, &request.member_id].into_iter().chain(optional).chain(names);
         let none = SubscribedTopics::new();
         let topics = heartbeat.topics.as_ref().unwrap_or(&none);
         self.growth_to(
-            &request.member,
+            &request.member_id,
             member_bytes(texts.map(String::len).sum(), names.len(), topics),
             topics,
         )
@@ -130,19 +131,23 @@ impl Consumers {
 
     /// Handles the heartbeat of a member that joins or stays.
     pub(super) fn hear(&mut self, heartbeat: Heartbeat<'_>, now: Instant) -> Result<(), ErrorCode> {
-        let (request, id) = (&heartbeat.request, heartbeat.request.member.clone());
-        let mut owned: Option<Partitions> = request.owned.as_ref().map(|topics| {
-            topics.iter().flat_map(|topic| topic.partitions.iter().map(|index| (topic.id, *index))).collect()
+        let request = &heartbeat.request;
+        let id = heartbeat.request.member_id.clone();
+        let mut owned: Option<Partitions> = request.topic_partitions.as_ref().map(|topics| {
+            topics
+                .iter()
+                .flat_map(|topic| topic.partitions.iter().map(|index| (topic.topic_id, *index)))
+                .collect()
         });
-        if request.epoch == JOIN_EPOCH {
+        if request.member_epoch == JOIN_EPOCH {
             self.admit(request, now)?;
             owned = Some(Partitions::new());
         }
         let member = self.member(request)?;
-        let has_missed_response = request.epoch == member.row.previous_epoch
+        let has_missed_response = request.member_epoch == member.row.previous_epoch
             && member.row.epoch != PAUSE_EPOCH
             && owned.as_ref().is_some_and(|owned| owned.is_subset(&member.assigned));
-        if ![JOIN_EPOCH, member.row.epoch].contains(&request.epoch) && !has_missed_response {
+        if ![JOIN_EPOCH, member.row.epoch].contains(&request.member_epoch) && !has_missed_response {
             return Err(ErrorCode::FencedMemberEpoch);
         }
         member.heard_at = now;
@@ -159,18 +164,19 @@ impl Consumers {
 
     pub(super) fn leave(
         &mut self,
-        request: &ConsumerHeartbeatRequest,
+        request: &ConsumerGroupHeartbeatRequest,
         now: Instant,
     ) -> Result<(), ErrorCode> {
         let member = self.member(request)?;
-        if request.epoch == PAUSE_EPOCH && member.row.instance.is_some() {
-            (member.row.epoch, member.heard_at) = (PAUSE_EPOCH, now);
+        if request.member_epoch == PAUSE_EPOCH && member.row.instance.is_some() {
+            member.row.epoch = PAUSE_EPOCH;
+            member.heard_at = now;
             member.revoking.clear();
         } else {
-            self.by_id.remove(&request.member);
+            self.by_id.remove(&request.member_id);
             self.needs_targets = true;
         }
-        self.changed.push(request.member.clone());
+        self.changed.push(request.member_id.clone());
         Ok(())
     }
 
@@ -222,7 +228,8 @@ impl Consumers {
         // A member that has just joined reads nothing yet, so it has nothing to revoke.
         if surplus.is_empty() || member.row.epoch <= JOIN_EPOCH {
             if member.row.epoch != group_epoch {
-                (member.row.previous_epoch, member.row.epoch) = (member.row.epoch, group_epoch);
+                member.row.previous_epoch = member.row.epoch;
+                member.row.epoch = group_epoch;
             }
             member.epochs.retain(|partition, _| member.assigned.contains(partition));
             member.assigned.append(&mut free);
@@ -230,7 +237,8 @@ impl Consumers {
                 member.epochs.entry(*partition).or_insert(group_epoch);
             }
         } else {
-            (member.revoking, member.revoking_since) = (surplus, now);
+            member.revoking = surplus;
+            member.revoking_since = now;
         }
         self.changed.push(id.to_owned());
         member
@@ -258,16 +266,16 @@ impl Consumers {
 
     /// Adds a joining member. A static member replaces its previous incarnation, but only if that one has
     /// left or is a classic member, which does not announce that it leaves.
-    fn admit(&mut self, request: &ConsumerHeartbeatRequest, now: Instant) -> Result<(), ErrorCode> {
-        let earlier_id = match self.holder(request.instance.as_deref()) {
+    fn admit(&mut self, request: &ConsumerGroupHeartbeatRequest, now: Instant) -> Result<(), ErrorCode> {
+        let earlier_id = match self.holder(request.instance_id.as_deref()) {
             Some(Consumer { row, .. })
-                if row.id != request.member && row.epoch != PAUSE_EPOCH && row.classic.is_none() =>
+                if row.id != request.member_id && row.epoch != PAUSE_EPOCH && row.classic.is_none() =>
             {
                 return Err(ErrorCode::UnreleasedInstanceId);
             }
-            holder => holder.map_or(&request.member, |holder| &holder.row.id).clone(),
+            holder => holder.map_or(&request.member_id, |holder| &holder.row.id).clone(),
         };
-        self.begin_life(&request.member, earlier_id, now);
+        self.begin_life(&request.member_id, earlier_id, now);
         Ok(())
     }
 
@@ -301,10 +309,12 @@ impl Consumers {
         self.by_id.get_mut(id).ok_or(ErrorCode::UnknownMemberId)
     }
 
-    fn member(&mut self, request: &ConsumerHeartbeatRequest) -> Result<&mut Consumer, ErrorCode> {
+    fn member(&mut self, request: &ConsumerGroupHeartbeatRequest) -> Result<&mut Consumer, ErrorCode> {
         // A member that was just admitted does not have its instance id yet.
-        let member =
-            self.find(&request.member, request.instance.as_deref().filter(|_| request.epoch != JOIN_EPOCH))?;
+        let member = self.find(
+            &request.member_id,
+            request.instance_id.as_deref().filter(|_| request.member_epoch != JOIN_EPOCH),
+        )?;
         if member.row.classic.is_some() { Err(ErrorCode::UnknownMemberId) } else { Ok(member) }
     }
 }

@@ -25,7 +25,7 @@ pub(super) use self::members::Consumers;
 use super::Coordinator;
 use super::group::Group;
 use crate::codec::messages::{
-    Assignment, ConsumerHeartbeatRequest, ConsumerHeartbeatResponse, DescribedConsumers,
+    Assignment, ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, DescribedConsumerGroup,
 };
 use crate::codec::{ErrorCode, Uuid};
 use crate::config::Settings;
@@ -48,7 +48,7 @@ type Partitions = BTreeSet<(Uuid, i32)>;
 
 pub(crate) struct Heartbeat<'a> {
     /// The request. Fields that have not changed since the last heartbeat are null.
-    pub(crate) request: ConsumerHeartbeatRequest,
+    pub(crate) request: ConsumerGroupHeartbeatRequest,
     /// The topics that the member's subscription currently resolves to. `None` if they are unknown.
     pub(crate) topics: Option<SubscribedTopics>,
     /// The topics that [`Coordinator::topics_to_upgrade`] asked for.
@@ -61,12 +61,15 @@ pub(crate) struct Heartbeat<'a> {
 
 impl Coordinator {
     /// The names and the pattern that a member subscribes to once this request is accepted.
-    pub(crate) fn subscription_after(&self, request: &ConsumerHeartbeatRequest) -> (Vec<String>, String) {
+    pub(crate) fn subscription_after(
+        &self,
+        request: &ConsumerGroupHeartbeatRequest,
+    ) -> (Vec<String>, String) {
         let state = self.state.lock();
-        let group = state.groups.get(&request.group).filter(|_| request.epoch != JOIN_EPOCH);
-        let known = group.and_then(|group| group.consumers.by_id.get(&request.member));
-        let names = request.topics.as_ref().or(known.map(|known| &known.row.names));
-        let pattern = request.pattern.as_ref().or(known.map(|known| &known.row.pattern));
+        let group = state.groups.get(&request.group_id).filter(|_| request.member_epoch != JOIN_EPOCH);
+        let known = group.and_then(|group| group.consumers.by_id.get(&request.member_id));
+        let names = request.subscribed_topic_names.as_ref().or(known.map(|known| &known.row.names));
+        let pattern = request.subscribed_topic_regex.as_ref().or(known.map(|known| &known.row.pattern));
         (names.cloned().unwrap_or_default(), pattern.cloned().unwrap_or_default())
     }
 
@@ -74,29 +77,31 @@ impl Coordinator {
         &self,
         heartbeat: Heartbeat<'_>,
         timing: MemberTiming,
-    ) -> Result<ConsumerHeartbeatResponse, Refusal> {
-        let (mut state, request) = (self.state.lock(), &heartbeat.request);
-        if state.shares.has(&request.group) {
-            let message = format!("Group {} is not a consumer group.", request.group);
+    ) -> Result<ConsumerGroupHeartbeatResponse, Refusal> {
+        let mut state = self.state.lock();
+        let request = &heartbeat.request;
+        if state.shares.has(&request.group_id) {
+            let message = format!("Group {} is not a consumer group.", request.group_id);
             return Err(Refusal::new(ErrorCode::GroupIdNotFound, message));
         }
-        let group = state.groups.get(&request.group);
+        let group = state.groups.get(&request.group_id);
         // Fail fatally: if this member rejoined, it would fence its own successor.
-        if request.epoch > JOIN_EPOCH
-            && group.is_some_and(|group| group.is_classic_with(request.instance.as_deref(), &self.settings))
+        if request.member_epoch > JOIN_EPOCH
+            && group
+                .is_some_and(|group| group.is_classic_with(request.instance_id.as_deref(), &self.settings))
         {
             let message = format!(
                 "Group {} is not a consumer group. A classic member has this instance id.",
-                request.group
+                request.group_id
             );
             return Err(Refusal::new(ErrorCode::GroupIdNotFound, message));
         }
-        if request.epoch != JOIN_EPOCH && group.is_none_or(|group| group.consumers.is_empty()) {
+        if request.member_epoch != JOIN_EPOCH && group.is_none_or(|group| group.consumers.is_empty()) {
             return Err(ErrorCode::UnknownMemberId.into());
         }
         let mut upgrade = None;
-        if let Some(group) = group.filter(|_| request.epoch == JOIN_EPOCH) {
-            group.check_room(&request.member, request.instance.as_deref(), &self.settings)?;
+        if let Some(group) = group.filter(|_| request.member_epoch == JOIN_EPOCH) {
+            group.check_room(&request.member_id, request.instance_id.as_deref(), &self.settings)?;
             upgrade =
                 group.plan_upgrade(heartbeat.classic_topics.as_ref(), &self.settings, Instant::now())?;
         }
@@ -104,12 +109,12 @@ impl Coordinator {
             Some(group) => {
                 group.consumers.growth(&heartbeat) + upgrade.as_ref().map_or(0, |upgrade| upgrade.bytes())
             }
-            None => size_of::<Group>() + 2 * request.group.len() + Consumers::default().growth(&heartbeat),
+            None => size_of::<Group>() + 2 * request.group_id.len() + Consumers::default().growth(&heartbeat),
         };
         if growth > 0 && !state.grow(growth) {
             return Err(ErrorCode::GroupMaxSizeReached.into());
         }
-        let group = state.group(&request.group);
+        let group = state.group(&request.group_id);
         if let Some(upgrade) = upgrade {
             self.upgrade(group, upgrade);
         }
@@ -120,7 +125,7 @@ impl Coordinator {
 
     /// Describes a group of the consumer protocol. After `GROUP_ID_NOT_FOUND`, clients fall back to
     /// `DescribeGroups`.
-    pub(crate) fn describe_consumers(&self, id: &str) -> Result<DescribedConsumers, Refusal> {
+    pub(crate) fn describe_consumers(&self, id: &str) -> Result<DescribedConsumerGroup, Refusal> {
         let message = match self.state.lock().groups.get(id) {
             Some(group) if group.row.has_consumer_protocol => {
                 return Ok(group.consumers.describe(group.row.generation));
@@ -156,13 +161,18 @@ impl Group {
         timing: MemberTiming,
         settings: &Settings,
         now: Instant,
-    ) -> Result<ConsumerHeartbeatResponse, ErrorCode> {
-        let (id, epoch) = (heartbeat.request.member.clone(), heartbeat.request.epoch);
+    ) -> Result<ConsumerGroupHeartbeatResponse, ErrorCode> {
+        let id = heartbeat.request.member_id.clone();
+        let epoch = heartbeat.request.member_epoch;
         self.consumers.assignment_interval = timing.assignment_interval;
         self.consumers.stores_details |= heartbeat.stores_details;
         if epoch < JOIN_EPOCH {
             self.consumers.leave(&heartbeat.request, now)?;
-            return Ok(ConsumerHeartbeatResponse { member: Some(id), epoch, ..Default::default() });
+            return Ok(ConsumerGroupHeartbeatResponse {
+                member_id: Some(id),
+                member_epoch: epoch,
+                ..Default::default()
+            });
         }
         // A member sends all fields when it joins, and when a response may be lost.
         let is_whole = heartbeat.request.rebalance_timeout_ms >= 0;
@@ -174,14 +184,15 @@ impl Group {
         }
         let before = self.consumers.by_id[&id].assigned.clone();
         let Consumer { row, assigned, .. } = self.consumers.reconcile(&id, self.row.generation, now);
-        Ok(ConsumerHeartbeatResponse {
-            member: Some(id),
-            epoch: row.epoch,
+        Ok(ConsumerGroupHeartbeatResponse {
+            member_id: Some(id),
+            member_epoch: row.epoch,
             // Not shortened while partitions are pending: librdkafka uses it as the heartbeat's timeout.
-            interval_ms: timing.heartbeat_interval.as_millis() as i32,
+            heartbeat_interval_ms: timing.heartbeat_interval.as_millis() as i32,
             // Sent only then: librdkafka would mistake a late duplicate for the assignment of its next
             // subscription.
-            assignment: (is_whole || *assigned != before).then(|| Assignment { topics: by_topic(assigned) }),
+            assignment: (is_whole || *assigned != before)
+                .then(|| Assignment { topic_partitions: by_topic(assigned) }),
             ..Default::default()
         })
     }

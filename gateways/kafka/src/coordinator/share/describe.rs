@@ -19,10 +19,10 @@ impl Coordinator {
 
     pub(crate) fn list_share_groups(&self) -> Vec<ListedGroup> {
         let list = |(id, group): (&String, &ShareGroup)| ListedGroup {
-            group: id.clone(),
+            group_id: id.clone(),
             protocol_type: PROTOCOL_TYPE.to_owned(),
-            state: group.state().to_owned(),
-            kind: PROTOCOL_TYPE.to_owned(),
+            group_state: group.state().to_owned(),
+            group_type: PROTOCOL_TYPE.to_owned(),
         };
         self.state.lock().shares.by_id.iter().map(list).collect()
     }
@@ -36,14 +36,19 @@ impl ShareGroups {
             topics.entry(topic.name.clone()).or_default().shared_ids.push(*topic_id);
         }
         let mut members = Vec::new();
-        for DescribedShareMember { member, client_id, client_host, assignment, .. } in
+        for ShareGroupMember { member_id: member, client_id, client_host, assignment, .. } in
             group.describe().members
         {
-            for AssignedTopic { name, partitions, .. } in assignment.topics {
+            for DescribedTopicPartitions { topic_name: name, partitions, .. } in assignment.topic_partitions {
                 let owners = &mut topics.entry(name).or_default().owners;
                 partitions.iter().for_each(|index| owners.entry(*index).or_default().push(members.len()));
             }
-            members.push(DescribedMember { member, client_id, client_host, ..Default::default() });
+            members.push(DescribedGroupMember {
+                member_id: member,
+                client_id,
+                client_host,
+                ..Default::default()
+            });
         }
         Some(GroupSnapshot {
             id: id.to_owned(),
@@ -53,7 +58,7 @@ impl ShareGroups {
             is_share_group: true,
             described: DescribedGroup {
                 protocol_type: PROTOCOL_TYPE.to_owned(),
-                protocol: ASSIGNOR.to_owned(),
+                protocol_data: ASSIGNOR.to_owned(),
                 members,
                 ..Default::default()
             },
@@ -64,25 +69,29 @@ impl ShareGroups {
 
 impl ShareGroup {
     fn describe(&self) -> DescribedShareGroup {
-        let with_name = |PartitionsById { id, partitions }| {
-            Some(AssignedTopic { id, name: self.topics.get(&id)?.name.clone(), partitions })
+        let with_name = |TopicIdPartitions { topic_id: id, partitions }| {
+            Some(DescribedTopicPartitions {
+                topic_id: id,
+                topic_name: self.topics.get(&id)?.name.clone(),
+                partitions,
+            })
         };
-        let members = self.members.values().map(|ShareMember { row, .. }| DescribedShareMember {
-            member: row.id.clone(),
-            rack: row.rack.clone(),
-            epoch: row.epoch,
+        let members = self.members.values().map(|ShareMember { row, .. }| ShareGroupMember {
+            member_id: row.id.clone(),
+            rack_id: row.rack.clone(),
+            member_epoch: row.epoch,
             client_id: row.client_id.clone(),
             client_host: row.client_host.clone(),
-            topics: row.names.clone(),
+            subscribed_topic_names: row.names.clone(),
             assignment: DescribedAssignment {
-                topics: row.assignment().into_iter().filter_map(with_name).collect(),
+                topic_partitions: row.assignment().into_iter().filter_map(with_name).collect(),
             },
         });
         DescribedShareGroup {
-            state: self.state().to_owned(),
-            epoch: self.epoch,
+            group_state: self.state().to_owned(),
+            group_epoch: self.epoch,
             assignment_epoch: self.epoch,
-            assignor: ASSIGNOR.to_owned(),
+            assignor_name: ASSIGNOR.to_owned(),
             members: members.collect(),
             ..Default::default()
         }

@@ -47,9 +47,11 @@ impl ShareMember {
 }
 
 impl MemberRow {
-    pub(super) fn assignment(&self) -> Vec<PartitionsById> {
+    pub(super) fn assignment(&self) -> Vec<TopicIdPartitions> {
         let assigned = self.topics.iter().filter(|topic| !topic.partitions.is_empty());
-        assigned.map(|one| PartitionsById { id: one.id.get(), partitions: one.partitions.clone() }).collect()
+        assigned
+            .map(|one| TopicIdPartitions { topic_id: one.id.get(), partitions: one.partitions.clone() })
+            .collect()
     }
 }
 
@@ -65,27 +67,28 @@ impl ShareGroup {
     /// Handles the heartbeat of a member that joins or stays. Returns the member's previous row.
     pub(super) fn hear(&mut self, heartbeat: ShareHeartbeat, now: Instant) -> Result<MemberRow, ErrorCode> {
         let ShareHeartbeat { request, topics, timing, client_id, client_host } = heartbeat;
-        if request.epoch == JOIN_EPOCH && !self.members.contains_key(&request.member) {
-            let row = MemberRow { id: request.member.clone(), client_id, client_host, ..Default::default() };
-            self.members.insert(request.member.clone(), ShareMember::new(row, now));
+        if request.member_epoch == JOIN_EPOCH && !self.members.contains_key(&request.member_id) {
+            let row =
+                MemberRow { id: request.member_id.clone(), client_id, client_host, ..Default::default() };
+            self.members.insert(request.member_id.clone(), ShareMember::new(row, now));
             self.needs_targets = true;
         }
-        let member = self.members.get_mut(&request.member).ok_or(ErrorCode::UnknownMemberId)?;
-        if ![JOIN_EPOCH, member.row.epoch, member.row.previous_epoch].contains(&request.epoch) {
+        let member = self.members.get_mut(&request.member_id).ok_or(ErrorCode::UnknownMemberId)?;
+        if ![JOIN_EPOCH, member.row.epoch, member.row.previous_epoch].contains(&request.member_epoch) {
             return Err(ErrorCode::FencedMemberEpoch);
         }
         let before = member.row.clone();
         member.heard_at = now;
-        member.row.rack = request.rack.or(member.row.rack.take());
-        if let Some(names) = request.topics {
+        member.row.rack = request.rack_id.or(member.row.rack.take());
+        if let Some(names) = request.subscribed_topic_names {
             member.row.names = names;
         }
         self.needs_targets |= topics.is_some_and(|ids| member.subscribe(&ids));
         self.renew_targets(timing.assignment_interval, now);
 
-        let ShareMember { row, target, .. } = self.members.get_mut(&request.member).expect("it was found");
+        let ShareMember { row, target, .. } = self.members.get_mut(&request.member_id).expect("it was found");
         if row.epoch != self.epoch {
-            row.previous_epoch = request.epoch;
+            row.previous_epoch = request.member_epoch;
             row.epoch = self.epoch;
         }
         let to_row = |(id, partitions)| AssignedRow { id: StoredUuid::new(id), partitions };

@@ -33,7 +33,7 @@ pub(super) struct ShareGroups {
 
 pub(crate) struct ShareHeartbeat {
     /// The request. Fields that have not changed since the last heartbeat are null.
-    pub(crate) request: ShareHeartbeatRequest,
+    pub(crate) request: ShareGroupHeartbeatRequest,
     /// The topics that the member's subscription currently resolves to. `None` if they are unknown.
     pub(crate) topics: Option<BTreeSet<Uuid>>,
     pub(crate) timing: MemberTiming,
@@ -157,7 +157,13 @@ impl Coordinator {
         members_max: usize,
     ) -> Result<(i32, Option<Assignment>), Refusal> {
         let mut state = self.state.lock();
-        let ShareHeartbeatRequest { group: id, member, epoch, topics, rack } = heartbeat.request.clone();
+        let ShareGroupHeartbeatRequest {
+            group_id: id,
+            member_id: member,
+            member_epoch: epoch,
+            subscribed_topic_names: topics,
+            rack_id: rack,
+        } = heartbeat.request.clone();
         let members = &state.shares.find(&id)?.members;
         let known = members.get(&member).map(|known| &known.row);
         if epoch == JOIN_EPOCH && known.is_none() && members.len() >= members_max {
@@ -178,7 +184,7 @@ impl Coordinator {
         }
         // A member sends all fields when it joins, and when a response may be lost.
         let is_told = topics.is_some() || epoch != before.epoch || row.topics != before.topics;
-        Ok((row.epoch, is_told.then(|| Assignment { topics: row.assignment() })))
+        Ok((row.epoch, is_told.then(|| Assignment { topic_partitions: row.assignment() })))
     }
 
     pub(crate) fn leave_share_group(&self, id: &str, member: &str) -> Result<(), Refusal> {

@@ -12,8 +12,17 @@ use crate::share::sessions::{CLOSING_EPOCH, OPENING_EPOCH, Partitions, SessionKe
 use crate::share::settle::check_batches;
 use crate::share::{PartitionId, in_time};
 
-pub(crate) async fn acknowledge(session: &Session, request: ShareAckRequest) -> ShareAckResponse {
-    let ShareAckRequest { group, member, session_epoch, is_renew_ack, topics } = request;
+pub(crate) async fn acknowledge(
+    session: &Session,
+    request: ShareAcknowledgeRequest,
+) -> ShareAcknowledgeResponse {
+    let ShareAcknowledgeRequest {
+        group_id: group,
+        member_id: member,
+        share_session_epoch: session_epoch,
+        is_renew_ack,
+        topics,
+    } = request;
     let answered = async {
         let key = admit(session, &group, &member)?;
         if session_epoch == OPENING_EPOCH {
@@ -27,18 +36,29 @@ pub(crate) async fn acknowledge(session: &Session, request: ShareAckRequest) -> 
             release_all(session, &key, &share.partitions).await;
         }
         let acked = outcomes.into_iter().map(|(id, outcome)| {
-            let (error, message) = Refusal::split(outcome);
-            (id, AckedPartition { index: id.1, error, message, ..Default::default() })
+            let (error_code, error_message) = Refusal::split(outcome);
+            (
+                id,
+                ShareAcknowledgePartitionData {
+                    partition_index: id.1,
+                    error_code,
+                    error_message,
+                    ..Default::default()
+                },
+            )
         });
-        Ok(ShareAckResponse {
-            lock_timeout_ms: session.gateway.group_configs.get(&group).lock_duration.as_millis() as i32,
-            topics: by_topic(acked).map(|(id, partitions)| AckedTopic { id, partitions }).collect(),
+        Ok(ShareAcknowledgeResponse {
+            acquisition_lock_timeout_ms: session.gateway.group_configs.get(&group).lock_duration.as_millis()
+                as i32,
+            responses: by_topic(acked)
+                .map(|(id, partitions)| ShareAcknowledgeTopicResponse { topic_id: id, partitions })
+                .collect(),
             ..Default::default()
         })
     };
-    answered.await.unwrap_or_else(|Refusal { code, message }| ShareAckResponse {
-        error: code,
-        message,
+    answered.await.unwrap_or_else(|Refusal { code, message }| ShareAcknowledgeResponse {
+        error_code: code,
+        error_message: message,
         ..Default::default()
     })
 }
@@ -48,13 +68,15 @@ pub(super) async fn settle_all(
     session: &Session,
     key: &SessionKey,
     partitions: &Partitions,
-    topics: Vec<TopicAcks>,
+    topics: Vec<AcknowledgeTopic>,
     may_renew: bool,
 ) -> Vec<(PartitionId, Result<(), Refusal>)> {
-    let mut acks: BTreeMap<PartitionId, Vec<AckBatch>> = BTreeMap::new();
+    let mut acks: BTreeMap<PartitionId, Vec<AcknowledgementBatch>> = BTreeMap::new();
     for topic in topics {
-        for PartitionAcks { index, batches } in topic.partitions {
-            acks.entry((topic.id, index)).or_default().extend(batches);
+        for AcknowledgePartition { partition_index: index, acknowledgement_batches: batches } in
+            topic.partitions
+        {
+            acks.entry((topic.topic_id, index)).or_default().extend(batches);
         }
     }
     let config = &session.gateway.group_configs.get(&key.group);

@@ -32,7 +32,8 @@ pub(crate) async fn fetch(
     session: &mut Session,
     request: ShareFetchRequest,
 ) -> (ShareFetchResponse, Option<Reservation>) {
-    let deadline = Instant::now() + Duration::from_millis(request.wait_ms.max(0) as u64).min(FETCH_WAIT_MAX);
+    let deadline =
+        Instant::now() + Duration::from_millis(request.max_wait_ms.max(0) as u64).min(FETCH_WAIT_MAX);
     match answer(session, request, deadline).await {
         Ok(answered) => answered,
         Err(Refusal { code, message }) => {
@@ -40,7 +41,7 @@ pub(crate) async fn fetch(
             if code == ErrorCode::ShareSessionLimitReached {
                 sleep_until(deadline).await;
             }
-            (ShareFetchResponse { error: code, message, ..Default::default() }, None)
+            (ShareFetchResponse { error_code: code, error_message: message, ..Default::default() }, None)
         }
     }
 }
@@ -50,36 +51,37 @@ async fn answer(
     mut request: ShareFetchRequest,
     deadline: Instant,
 ) -> Result<(ShareFetchResponse, Option<Reservation>), Refusal> {
-    let key = admit(session, &request.group, &request.member)?;
+    let key = admit(session, &request.group_id, &request.member_id)?;
     check(&request)?;
-    let epoch = request.session_epoch;
+    let epoch = request.share_session_epoch;
     if epoch == OPENING_EPOCH {
         // A gateway that has just started would otherwise use the default isolation level and delivery limit.
         in_time(session.gateway.group_configs.sync()).await.map_err(|_| ErrorCode::ShareSessionNotFound)?;
     }
     let topics = std::mem::take(&mut request.topics);
     let added = named(session, &key.group, &topics)?;
-    let forgotten: Vec<_> = (request.forgotten.iter())
-        .flat_map(|topic| topic.partitions.iter().map(|index| (topic.id, *index)))
+    let forgotten: Vec<_> = (request.forgotten_topics_data.iter())
+        .flat_map(|topic| topic.partitions.iter().map(|index| (topic.topic_id, *index)))
         .collect();
     let share = session.gateway.share_sessions.advance(&key, epoch, session.number, &added, &forgotten)?;
 
     let mut answers = Answers::default();
     for (id, outcome) in settle_all(session, &key, &added, topics, request.is_renew_ack).await {
         let answer = answers.of(id);
-        (answer.ack_error, answer.ack_message) = Refusal::split(outcome);
+        (answer.acknowledge_error_code, answer.acknowledge_error_message) = Refusal::split(outcome);
     }
     if epoch == CLOSING_EPOCH {
         release_all(session, &key, &share.partitions).await;
-    } else if request.records_max > 0 && request.bytes_max > 0 {
+    } else if request.max_records > 0 && request.max_bytes > 0 {
         acquire(session, &key, &share, &request, deadline, &mut answers).await;
         session.refused_bytes = answers.refused_bytes;
     }
     session.gateway.metrics.fetched_bytes.inc_by(answers.bytes as u64);
     let response = ShareFetchResponse {
-        lock_timeout_ms: session.gateway.group_configs.get(&key.group).lock_duration.as_millis() as i32,
-        topics: by_topic(answers.partitions)
-            .map(|(id, partitions)| AcquiredTopic { id, partitions })
+        acquisition_lock_timeout_ms: session.gateway.group_configs.get(&key.group).lock_duration.as_millis()
+            as i32,
+        responses: by_topic(answers.partitions)
+            .map(|(id, partitions)| ShareFetchableTopicResponse { topic_id: id, partitions })
             .collect(),
         ..Default::default()
     };
@@ -88,12 +90,14 @@ async fn answer(
 
 fn check(request: &ShareFetchRequest) -> Result<(), Refusal> {
     let mut partitions = request.topics.iter().flat_map(|topic| &topic.partitions);
-    let limits = [request.wait_ms, request.bytes_min, request.bytes_max, request.records_max];
-    let rule = if request.session_epoch == OPENING_EPOCH && partitions.any(|one| !one.batches.is_empty()) {
+    let limits = [request.max_wait_ms, request.min_bytes, request.max_bytes, request.max_records];
+    let rule = if request.share_session_epoch == OPENING_EPOCH
+        && partitions.any(|one| !one.acknowledgement_batches.is_empty())
+    {
         "the first request of a share session must not have acknowledgements"
     } else if request.is_renew_ack && limits != [0; 4] {
         "if IsRenewAck is set, MaxWaitMs, MinBytes, MaxBytes and MaxRecords must be 0"
-    } else if ![BATCH_OPTIMIZED, RECORD_LIMIT].contains(&request.acquire_mode) {
+    } else if ![BATCH_OPTIMIZED, RECORD_LIMIT].contains(&request.share_acquire_mode) {
         "the acquire mode must be 0 or 1"
     } else {
         return Ok(());
@@ -109,13 +113,13 @@ async fn acquire(
     deadline: Instant,
     answers: &mut Answers,
 ) {
-    let is_strict = request.acquire_mode == RECORD_LIMIT;
+    let is_strict = request.share_acquire_mode == RECORD_LIMIT;
     let demand = Demand {
-        records_max: request.records_max as usize,
+        records_max: request.max_records as usize,
         is_strict,
         run_length: if is_strict { usize::MAX } else { request.batch_size.max(1) as usize },
     };
-    let bytes_max = (request.bytes_max as usize).min(FETCH_BYTES_MAX);
+    let bytes_max = (request.max_bytes as usize).min(FETCH_BYTES_MAX);
     session.fetch_count += 1;
     // Topics, settings and access rules may all change while the fetch waits.
     while !share.ended.is_cancelled() && session.check_group(AccessAction::Receive, &key.group, None).is_ok()
@@ -123,9 +127,9 @@ async fn acquire(
         let sources = sources(session, share, answers).await;
         let config = &session.gateway.group_configs.get(&key.group);
         let round = Round { session, key, ended: &share.ended, config, demand, bytes_max };
-        let is_short = request.bytes_min > 1
+        let is_short = request.min_bytes > 1
             && Instant::now() < deadline
-            && !round.has_at_least(request.bytes_min as usize, &sources).await;
+            && !round.has_at_least(request.min_bytes as usize, &sources).await;
         if !is_short {
             round.acquire(&sources, answers).await;
         }

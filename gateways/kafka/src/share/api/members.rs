@@ -30,13 +30,13 @@ const PREPARING_INTERVAL: Duration = Duration::from_millis(500);
 pub(crate) async fn heartbeat(
     session: &Session,
     header: &RequestHeader,
-    request: ShareHeartbeatRequest,
-) -> ConsumerHeartbeatResponse {
-    let member = Some(request.member.clone());
+    request: ShareGroupHeartbeatRequest,
+) -> ConsumerGroupHeartbeatResponse {
+    let member = Some(request.member_id.clone());
     match answer(session, header, request).await {
-        Ok(response) => ConsumerHeartbeatResponse { member, ..response },
+        Ok(response) => ConsumerGroupHeartbeatResponse { member_id: member, ..response },
         Err(Refusal { code, message }) => {
-            ConsumerHeartbeatResponse { error: code, message, ..Default::default() }
+            ConsumerGroupHeartbeatResponse { error_code: code, error_message: message, ..Default::default() }
         }
     }
 }
@@ -44,22 +44,22 @@ pub(crate) async fn heartbeat(
 async fn answer(
     session: &Session,
     header: &RequestHeader,
-    request: ShareHeartbeatRequest,
-) -> Result<ConsumerHeartbeatResponse, Refusal> {
+    request: ShareGroupHeartbeatRequest,
+) -> Result<ConsumerGroupHeartbeatResponse, Refusal> {
     let gateway = &session.gateway;
-    let group = admit(session, &request.group, &request.member)?.group;
+    let group = admit(session, &request.group_id, &request.member_id)?.group;
     check(&request)?;
     let coordinator = gateway.coordinator().await?;
-    if request.epoch == LEAVE_EPOCH {
-        coordinator.leave_share_group(&group, &request.member)?;
+    if request.member_epoch == LEAVE_EPOCH {
+        coordinator.leave_share_group(&group, &request.member_id)?;
         coordinator.flush().await?;
-        return Ok(ConsumerHeartbeatResponse { epoch: LEAVE_EPOCH, ..Default::default() });
+        return Ok(ConsumerGroupHeartbeatResponse { member_epoch: LEAVE_EPOCH, ..Default::default() });
     }
-    let is_joining = request.epoch == JOIN_EPOCH;
+    let is_joining = request.member_epoch == JOIN_EPOCH;
     let known =
-        if is_joining { Vec::new() } else { coordinator.share_subscription(&group, &request.member)? };
+        if is_joining { Vec::new() } else { coordinator.share_subscription(&group, &request.member_id)? };
     // If the catalog does not respond in time, the member keeps its current topics.
-    let names = request.topics.as_ref().unwrap_or(&known);
+    let names = request.subscribed_topic_names.as_ref().unwrap_or(&known);
     let topics = timeout(WAIT_MAX, resolve(session, names)).await.unwrap_or(Ok(None))?;
     let unprepared = || -> Vec<&KafkaTopic> {
         let ready_count = |id| coordinator.share_topic(&group, id).map_or(0, |row| row.ready_count);
@@ -94,15 +94,22 @@ async fn answer(
     let (epoch, assignment) = outcome?;
     let interval_max = if unprepared().is_empty() { Duration::MAX } else { PREPARING_INTERVAL };
     let interval_ms = timing.heartbeat_interval.min(interval_max).as_millis() as i32;
-    Ok(ConsumerHeartbeatResponse { epoch, interval_ms, assignment, ..Default::default() })
+    Ok(ConsumerGroupHeartbeatResponse {
+        member_epoch: epoch,
+        heartbeat_interval_ms: interval_ms,
+        assignment,
+        ..Default::default()
+    })
 }
 
-fn check(request: &ShareHeartbeatRequest) -> Result<(), Refusal> {
-    let rule = if request.epoch < LEAVE_EPOCH {
+fn check(request: &ShareGroupHeartbeatRequest) -> Result<(), Refusal> {
+    let rule = if request.member_epoch < LEAVE_EPOCH {
         "MemberEpoch is invalid."
-    } else if request.epoch == JOIN_EPOCH && request.topics.as_ref().is_none_or(Vec::is_empty) {
+    } else if request.member_epoch == JOIN_EPOCH
+        && request.subscribed_topic_names.as_ref().is_none_or(Vec::is_empty)
+    {
         "SubscribedTopicNames must be set in first request."
-    } else if request.rack.as_ref().is_some_and(|rack| rack.trim().is_empty()) {
+    } else if request.rack_id.as_ref().is_some_and(|rack| rack.trim().is_empty()) {
         "RackId can't be empty."
     } else {
         return Ok(());
@@ -155,11 +162,14 @@ async fn prepare(locked: &LockedGroup<'_>, topics: Vec<&KafkaTopic>) -> Result<(
     Ok(())
 }
 
-pub(crate) async fn describe(session: &Session, request: DescribeSharesRequest) -> DescribeSharesResponse {
+pub(crate) async fn describe(
+    session: &Session,
+    request: ShareGroupDescribeRequest,
+) -> ShareGroupDescribeResponse {
     let coordinator = session.gateway.coordinator().await;
-    let mut response = DescribeSharesResponse::default();
+    let mut response = ShareGroupDescribeResponse::default();
     let mut seen = BTreeSet::new();
-    for group in request.groups {
+    for group in request.group_ids {
         if !seen.insert(group.clone()) {
             continue;
         }
@@ -178,18 +188,30 @@ pub(crate) async fn describe(session: &Session, request: DescribeSharesRequest) 
         };
         response.groups.push(match described.await {
             Ok(described) => DescribedShareGroup {
-                operations: group_operations(session, &group, request.with_operations),
-                group,
+                authorized_operations: group_operations(
+                    session,
+                    &group,
+                    request.include_authorized_operations,
+                ),
+                group_id: group,
                 ..described
             },
-            Err(Refusal { code, message }) => {
-                DescribedShareGroup { group, error: code, message, ..Default::default() }
-            }
+            Err(Refusal { code, message }) => DescribedShareGroup {
+                group_id: group,
+                error_code: code,
+                error_message: message,
+                ..Default::default()
+            },
         });
     }
     response
 }
 
 fn assigned_topics(group: &DescribedShareGroup) -> BTreeSet<&str> {
-    group.members.iter().flat_map(|one| &one.assignment.topics).map(|topic| topic.name.as_str()).collect()
+    group
+        .members
+        .iter()
+        .flat_map(|one| &one.assignment.topic_partitions)
+        .map(|topic| topic.topic_name.as_str())
+        .collect()
 }

@@ -14,7 +14,7 @@ use phalanx_client::AccessAction;
 use super::PartitionId;
 use super::partition::SharePartition;
 use super::sessions::{Partitions, SessionKey};
-use crate::codec::messages::TopicAcks;
+use crate::codec::messages::AcknowledgeTopic;
 use crate::codec::{ErrorCode, Uuid};
 use crate::connection::Session;
 use crate::error::Refusal;
@@ -42,8 +42,10 @@ fn admit(session: &Session, group: &str, member: &str) -> Result<SessionKey, Ref
 }
 
 /// The partitions that a request names.
-fn named(session: &Session, group: &str, topics: &[TopicAcks]) -> Result<Partitions, Refusal> {
-    let ids = topics.iter().flat_map(|topic| topic.partitions.iter().map(|one| (topic.id, one.index)));
+fn named(session: &Session, group: &str, topics: &[AcknowledgeTopic]) -> Result<Partitions, Refusal> {
+    let ids = topics
+        .iter()
+        .flat_map(|topic| topic.partitions.iter().map(|one| (topic.topic_id, one.partition_index)));
     if ids.clone().count() > SUBSCRIBED_PARTITIONS_MAX as usize {
         let message = format!("a member can have at most {SUBSCRIBED_PARTITIONS_MAX} partitions");
         return Err(Refusal::new(ErrorCode::InvalidRequest, message));

@@ -17,18 +17,26 @@ use crate::topics::KafkaTopic;
 
 type Found = Result<Arc<KafkaTopic>, Refusal>;
 
-pub(crate) async fn describe(session: &Session, request: ShareOffsetsRequest) -> ShareOffsetsResponse {
-    let mut response = ShareOffsetsResponse::default();
+pub(crate) async fn describe(
+    session: &Session,
+    request: DescribeShareGroupOffsetsRequest,
+) -> DescribeShareGroupOffsetsResponse {
+    let mut response = DescribeShareGroupOffsetsResponse::default();
     let mut seen = BTreeSet::new();
-    for ShareOffsetsQuery { group, topics } in request.groups {
+    for DescribeShareGroupOffsetsRequestGroup { group_id: group, topics } in request.groups {
         if !seen.insert(group.clone()) {
             continue;
         }
         response.groups.push(match describe_group(session, &group, topics).await {
-            Ok(topics) => ShareGroupOffsets { group, topics, ..Default::default() },
-            Err(Refusal { code, message }) => {
-                ShareGroupOffsets { group, error: code, message, topics: Vec::new() }
+            Ok(topics) => {
+                DescribeShareGroupOffsetsResponseGroup { group_id: group, topics, ..Default::default() }
             }
+            Err(Refusal { code, message }) => DescribeShareGroupOffsetsResponseGroup {
+                group_id: group,
+                error_code: code,
+                error_message: message,
+                topics: Vec::new(),
+            },
         });
     }
     response
@@ -38,7 +46,7 @@ async fn describe_group(
     session: &Session,
     group: &str,
     topics: Option<Vec<TopicPartitions>>,
-) -> Result<Vec<ShareTopicOffsets>, Refusal> {
+) -> Result<Vec<DescribeShareGroupOffsetsResponseTopic>, Refusal> {
     let coordinator = coordinator_for(session, AccessAction::Observe, group, None).await?;
     let topics = match topics {
         Some(topics) => topics,
@@ -50,10 +58,14 @@ async fn describe_group(
         let read = |index| describe_partition(session, group, topic, index);
         let partitions = in_order(partitions.into_iter().map(read)).await;
         // Tools omit a partition with an error, and would show too low a lag.
-        if partitions.iter().any(|one| is_transient(one.error)) {
+        if partitions.iter().any(|one| is_transient(one.error_code)) {
             return Err(ErrorCode::CoordinatorLoadInProgress.into());
         }
-        described.push(ShareTopicOffsets { name, id: id_of(topic), partitions });
+        described.push(DescribeShareGroupOffsetsResponseTopic {
+            topic_name: name,
+            topic_id: id_of(topic),
+            partitions,
+        });
     }
     Ok(described)
 }
@@ -77,26 +89,40 @@ async fn all_partitions(
     Ok(topics)
 }
 
-async fn describe_partition(session: &Session, group: &str, topic: &Found, index: i32) -> ShareOffset {
+async fn describe_partition(
+    session: &Session,
+    group: &str,
+    topic: &Found,
+    index: i32,
+) -> DescribeShareGroupOffsetsResponsePartition {
     let read = async {
         let (topic, _) = session.log_of(topic, index, AccessAction::Observe)?;
         ShareProgress::read(&session.gateway.own, group, &topic, index).await
     };
-    let none = ShareOffset { index, ..Default::default() };
+    let none = DescribeShareGroupOffsetsResponsePartition { partition_index: index, ..Default::default() };
     match read.await {
         // Kafka has no offset before the first delivery. Here there is one as soon as a record waits.
         Ok(Some(progress)) if !progress.is_initial || progress.lag > 0 => {
-            ShareOffset { start_offset: progress.start_offset as i64, lag: progress.lag as i64, ..none }
+            DescribeShareGroupOffsetsResponsePartition {
+                start_offset: progress.start_offset as i64,
+                lag: progress.lag as i64,
+                ..none
+            }
         }
         Ok(_) | Err(Refusal { code: ErrorCode::UnknownTopicOrPartition | ErrorCode::InvalidTopic, .. }) => {
             none
         }
-        Err(Refusal { code, message }) => ShareOffset { error: code, message, ..none },
+        Err(Refusal { code, message }) => {
+            DescribeShareGroupOffsetsResponsePartition { error_code: code, error_message: message, ..none }
+        }
     }
 }
 
-pub(crate) async fn alter(session: &Session, request: AlterShareOffsetsRequest) -> AlterShareOffsetsResponse {
-    let AlterShareOffsetsRequest { group, topics: wanted } = request;
+pub(crate) async fn alter(
+    session: &Session,
+    request: AlterShareGroupOffsetsRequest,
+) -> AlterShareGroupOffsetsResponse {
+    let AlterShareGroupOffsetsRequest { group_id: group, topics: wanted } = request;
     let mut topics = Vec::new();
     let altered = async {
         let operation = Some("kafka/AlterShareGroupOffsets");
@@ -109,47 +135,51 @@ pub(crate) async fn alter(session: &Session, request: AlterShareOffsetsRequest) 
         }
         Ok(coordinator.flush().await?)
     };
-    let (error, message) = Refusal::split(altered.await);
-    AlterShareOffsetsResponse { error, message, topics, ..Default::default() }
+    let (error_code, error_message) = Refusal::split(altered.await);
+    AlterShareGroupOffsetsResponse { error_code, error_message, responses: topics, ..Default::default() }
 }
 
 async fn alter_topic(
     session: &Session,
     locked: &LockedGroup<'_>,
-    wanted: NewStartOffsets,
-) -> AlteredShareTopic {
-    let NewStartOffsets { name, partitions } = wanted;
+    wanted: AlterShareGroupOffsetsRequestTopic,
+) -> AlterShareGroupOffsetsResponseTopic {
+    let AlterShareGroupOffsetsRequestTopic { topic_name: name, partitions } = wanted;
     let mut found = session.topic(&name).await;
     let id = id_of(&found);
-    if partitions.iter().any(|one| session.log_of(&found, one.index, AccessAction::Browse).is_ok())
+    if partitions.iter().any(|one| session.log_of(&found, one.partition_index, AccessAction::Browse).is_ok())
         && let Ok(topic) = found.clone()
     {
         found = locked.prepare(&topic).await.and(found);
     }
     let found = &found;
-    let alter = |NewStartOffset { index, start_offset }| async move {
+    let alter = |AlterShareGroupOffsetsRequestPartition { partition_index: index, start_offset }| async move {
         let reset = async {
             let (topic, _) = session.log_of(found, index, AccessAction::Browse)?;
             let negative = |_| Refusal::new(ErrorCode::InvalidRequest, "a start offset cannot be negative");
             locked.reset(&topic, index, u64::try_from(start_offset).map_err(negative)?).await
         };
-        let (error, message) = Refusal::split(reset.await);
-        AlteredSharePartition { index, error, message }
+        let (error_code, error_message) = Refusal::split(reset.await);
+        AlterShareGroupOffsetsResponsePartition { partition_index: index, error_code, error_message }
     };
-    AlteredShareTopic { name, id, partitions: in_order(partitions.into_iter().map(alter)).await }
+    AlterShareGroupOffsetsResponseTopic {
+        topic_name: name,
+        topic_id: id,
+        partitions: in_order(partitions.into_iter().map(alter)).await,
+    }
 }
 
 pub(crate) async fn delete(
     session: &Session,
-    request: DeleteShareOffsetsRequest,
-) -> DeleteShareOffsetsResponse {
-    let DeleteShareOffsetsRequest { group, topics: wanted } = request;
+    request: DeleteShareGroupOffsetsRequest,
+) -> DeleteShareGroupOffsetsResponse {
+    let DeleteShareGroupOffsetsRequest { group_id: group, topics: wanted } = request;
     let mut topics = Vec::new();
     let deleted = async {
         let operation = Some("kafka/DeleteShareGroupOffsets");
         let coordinator = coordinator_for(session, AccessAction::Manage, &group, operation).await?;
         let locked = LockedGroup::if_empty(&session.gateway, &coordinator, &group).await?;
-        for ShareTopicName { name } in wanted {
+        for DeleteShareGroupOffsetsRequestTopic { topic_name: name } in wanted {
             let found = session.topic(&name).await;
             let deleted = async {
                 for index in 0..found.clone()?.partitions {
@@ -159,13 +189,18 @@ pub(crate) async fn delete(
                 let row = coordinator.share_topic(&group, id_of(&found));
                 locked.delete_topic(row.ok_or(Refusal::new(ErrorCode::UnknownTopicOrPartition, why))?).await
             };
-            let (error, message) = Refusal::split(deleted.await);
-            topics.push(DeletedShareTopic { name, id: id_of(&found), error, message });
+            let (error_code, error_message) = Refusal::split(deleted.await);
+            topics.push(DeleteShareGroupOffsetsResponseTopic {
+                topic_name: name,
+                topic_id: id_of(&found),
+                error_code,
+                error_message,
+            });
         }
         Ok(())
     };
-    let (error, message) = Refusal::split(deleted.await);
-    DeleteShareOffsetsResponse { error, message, topics, ..Default::default() }
+    let (error_code, error_message) = Refusal::split(deleted.await);
+    DeleteShareGroupOffsetsResponse { error_code, error_message, responses: topics, ..Default::default() }
 }
 
 async fn coordinator_for(

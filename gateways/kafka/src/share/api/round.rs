@@ -37,7 +37,7 @@ pub(super) struct Round<'a> {
 /// The partial response of a fetch.
 #[derive(Default)]
 pub(super) struct Answers {
-    pub(super) partitions: BTreeMap<PartitionId, AcquiredPartition>,
+    pub(super) partitions: BTreeMap<PartitionId, ShareFetchPartitionData>,
     pub(super) bytes: usize,
     pub(super) has_errors: bool,
     pub(super) refused_bytes: usize,
@@ -46,16 +46,18 @@ pub(super) struct Answers {
 }
 
 impl Answers {
-    pub(super) fn of(&mut self, id: PartitionId) -> &mut AcquiredPartition {
-        self.partitions.entry(id).or_insert_with(|| AcquiredPartition { index: id.1, ..Default::default() })
+    pub(super) fn of(&mut self, id: PartitionId) -> &mut ShareFetchPartitionData {
+        self.partitions
+            .entry(id)
+            .or_insert_with(|| ShareFetchPartitionData { partition_index: id.1, ..Default::default() })
     }
 
     pub(super) fn fail(&mut self, id: PartitionId, refusal: Refusal) {
         self.has_errors = true;
         let answer = self.of(id);
-        answer.message = refusal.message;
+        answer.error_message = refusal.message;
         // Java's consumer throws an exception for a code that it does not expect from a fetch.
-        answer.error = match refusal.code {
+        answer.error_code = match refusal.code {
             ErrorCode::RequestTimedOut => ErrorCode::NotLeaderOrFollower,
             ErrorCode::InvalidRequest => ErrorCode::UnknownServerError,
             code => code,
@@ -105,7 +107,7 @@ impl<'a> Round<'a> {
                         answers.bytes += offer.batches.len();
                         let answer = answers.of(window.source.id);
                         answer.records = offer.batches.into();
-                        answer.acquired = acquired;
+                        answer.acquired_records = acquired;
                         until = until.min(Instant::now() + self.config.lock_duration / LOCK_DURATION_DIVISOR);
                     }
                 }

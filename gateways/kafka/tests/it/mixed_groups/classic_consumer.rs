@@ -63,7 +63,7 @@ impl ClassicConsumer {
         let error = match self.next {
             Call::Join => self.join().await?,
             Call::Sync => self.sync().await?,
-            Call::Heartbeat => self.exchange(self.heartbeat()).await?.error,
+            Call::Heartbeat => self.exchange(self.heartbeat()).await?.error_code,
         };
         if error != ErrorCode::None {
             self.next = Call::Join;
@@ -73,17 +73,17 @@ impl ClassicConsumer {
             self.fenced_count += 1;
         }
         if error == ErrorCode::UnknownMemberId {
-            self.joined.member.clear();
+            self.joined.member_id.clear();
         }
         Some(error)
     }
 
     pub fn heartbeat(&self) -> HeartbeatRequest {
         HeartbeatRequest {
-            group: "g".into(),
-            generation: self.joined.generation,
-            member: self.joined.member.clone(),
-            instance: self.instance.clone(),
+            group_id: "g".into(),
+            generation_id: self.joined.generation_id,
+            member_id: self.joined.member_id.clone(),
+            group_instance_id: self.instance.clone(),
         }
     }
 
@@ -92,58 +92,63 @@ impl ClassicConsumer {
             self.owned.clear();
         }
         let request = JoinGroupRequest {
-            group: "g".into(),
+            group_id: "g".into(),
             session_timeout_ms: 30_000,
             rebalance_timeout_ms: 20_000,
-            member: self.joined.member.clone(),
-            instance: self.instance.clone(),
+            member_id: self.joined.member_id.clone(),
+            group_instance_id: self.instance.clone(),
             protocol_type: "consumer".into(),
-            protocols: vec![GroupProtocol {
+            protocols: vec![JoinGroupRequestProtocol {
                 name: "test".into(),
                 metadata: write(SUBSCRIPTION, &self.owned, &[]),
             }],
             reason: None,
         };
         let response = self.exchange(request).await?;
-        if matches!(response.error, ErrorCode::None | ErrorCode::MemberIdRequired) {
+        if matches!(response.error_code, ErrorCode::None | ErrorCode::MemberIdRequired) {
             self.joined = response.clone();
         }
         self.next = Call::Sync;
-        Some(response.error)
+        Some(response.error_code)
     }
 
     async fn sync(&mut self) -> Option<ErrorCode> {
-        let HeartbeatRequest { group, generation, member, instance } = self.heartbeat();
+        let HeartbeatRequest {
+            group_id: group,
+            generation_id: generation,
+            member_id: member,
+            group_instance_id: instance,
+        } = self.heartbeat();
         let request = SyncGroupRequest {
-            group,
-            generation,
-            member,
-            instance,
+            group_id: group,
+            generation_id: generation,
+            member_id: member,
+            group_instance_id: instance,
             assignments: self.assign(),
             ..Default::default()
         };
         let response = self.exchange(request).await?;
-        if response.error == ErrorCode::None {
+        if response.error_code == ErrorCode::None {
             let assigned = read(ASSIGNMENT, &response.assignment);
             let has_revoked = self.owned.iter().any(|index| !assigned.contains(index));
             self.next = if has_revoked { Call::Join } else { Call::Heartbeat };
             self.owned = assigned;
         }
-        Some(response.error)
+        Some(response.error_code)
     }
 
     /// Round robin. A partition that another member still owns is left for the next rebalance.
-    fn assign(&self) -> Vec<MemberAssignment> {
+    fn assign(&self) -> Vec<SyncGroupRequestAssignment> {
         let members = &self.joined.members;
-        let assign = |(first, one): (i32, &JoinedMember)| {
+        let assign = |(first, one): (i32, &JoinGroupResponseMember)| {
             let is_free = |index: &i32| {
                 members
                     .iter()
                     .all(|other| other == one || !read(SUBSCRIPTION, &other.metadata).contains(index))
             };
             let indexes: Vec<i32> = (first..PARTITIONS).step_by(members.len()).filter(is_free).collect();
-            MemberAssignment {
-                member: one.member.clone(),
+            SyncGroupRequestAssignment {
+                member_id: one.member_id.clone(),
                 assignment: write(ASSIGNMENT, &indexes, self.user_data),
             }
         };

@@ -64,7 +64,7 @@ impl Fleet {
     async fn expect(&mut self, kind: &str, counts: &[usize]) {
         self.run(40, Duration::from_millis(50)).await;
         let listed = self.client.call(ListGroupsRequest::default()).await.groups.remove(0);
-        assert_eq!([listed.kind, listed.state], [kind, "Stable"]);
+        assert_eq!([listed.group_type, listed.group_state], [kind, "Stable"]);
         assert_eq!(self.owned().iter().map(Vec::len).collect::<Vec<_>>(), counts);
     }
 
@@ -72,18 +72,18 @@ impl Fleet {
         self.fixture.gateway = self.fixture.configured(keys);
         self.client = self.fixture.gateway.connect();
         self.classic.iter_mut().for_each(|member| member.reconnect(&self.fixture.gateway));
-        assert_eq!(self.client.call(ListGroupsRequest::default()).await.error, ErrorCode::None);
+        assert_eq!(self.client.call(ListGroupsRequest::default()).await.error_code, ErrorCode::None);
     }
 
     async fn stop_modern(&mut self, epoch: i32) {
         let member = self.modern.remove(0);
-        self.client.call(ConsumerHeartbeatRequest { epoch, ..member.0 }).await;
+        self.client.call(ConsumerGroupHeartbeatRequest { member_epoch: epoch, ..member.0 }).await;
     }
 
     async fn stop_classic(&mut self) {
         let members =
-            vec![LeavingMember { member: self.classic.remove(0).joined.member, ..Default::default() }];
-        self.client.call(LeaveGroupRequest { group: "g".into(), members, ..Default::default() }).await;
+            vec![MemberIdentity { member_id: self.classic.remove(0).joined.member_id, ..Default::default() }];
+        self.client.call(LeaveGroupRequest { group_id: "g".into(), members, ..Default::default() }).await;
     }
 }
 
@@ -126,22 +126,25 @@ async fn a_static_member_keeps_its_partitions_when_it_restarts_with_the_other_pr
     let before = fleet.owned();
     let earlier = fleet.classic.remove(1);
     fleet.modern.push(TestConsumer::new("a"));
-    fleet.modern[0].0.instance = Some("i".into());
+    fleet.modern[0].0.instance_id = Some("i".into());
     fleet.expect("consumer", &[3, 3]).await;
-    assert_eq!((fleet.owned(), fleet.classic[0].joined.generation), (before, earlier.joined.generation));
-    assert_eq!(fleet.client.call(earlier.heartbeat()).await.error, ErrorCode::FencedInstanceId);
+    assert_eq!(
+        (fleet.owned(), fleet.classic[0].joined.generation_id),
+        (before, earlier.joined.generation_id)
+    );
+    assert_eq!(fleet.client.call(earlier.heartbeat()).await.error_code, ErrorCode::FencedInstanceId);
     fleet.stop_modern(-2).await;
     fleet.classic.push(ClassicConsumer::new(&fleet.fixture.gateway, false));
     fleet.classic[1].instance = Some("i".into());
     fleet.expect("classic", &[3, 3]).await;
-    assert!(fleet.classic[0].joined.generation > earlier.joined.generation, "the group has rebalanced");
+    assert!(fleet.classic[0].joined.generation_id > earlier.joined.generation_id, "the group has rebalanced");
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_static_member_that_a_classic_one_has_replaced_is_not_told_to_join_again() {
     let mut fleet = Fleet::of_classic(1, false).await;
     let mut replaced = TestConsumer::new("a");
-    replaced.0.instance = Some("i".into());
+    replaced.0.instance_id = Some("i".into());
     assert_eq!(replaced.beat(&mut fleet.client).await, Ok(6));
     fleet.classic[0].instance = Some("i".into());
     fleet.run(2, Duration::from_millis(50)).await;
@@ -154,14 +157,14 @@ async fn a_static_member_that_a_classic_one_has_replaced_is_not_told_to_join_aga
 async fn a_classic_member_gets_new_partitions_without_a_leader_and_is_removed_if_it_does_not_join() {
     let mut fleet = Fleet::of_classic(1, true).await;
     fleet.modern.push(TestConsumer::new("a"));
-    fleet.modern[0].0.topics = Some(vec!["other".into()]);
+    fleet.modern[0].0.subscribed_topic_names = Some(vec!["other".into()]);
     fleet.expect("consumer", &[6, 0]).await;
     grow(&mut fleet.client, 8).await;
     fleet.expect("consumer", &[8, 0]).await;
     grow(&mut fleet.client, 9).await;
     for error in [ErrorCode::RebalanceInProgress, ErrorCode::RebalanceInProgress, ErrorCode::UnknownMemberId]
     {
-        assert_eq!(fleet.client.call(fleet.classic[0].heartbeat()).await.error, error);
+        assert_eq!(fleet.client.call(fleet.classic[0].heartbeat()).await.error_code, error);
         sleep(Duration::from_secs(11)).await;
     }
 }

@@ -75,10 +75,15 @@ fn column(table: &Table, key: &str) -> Vec<Value> {
 
 /// Commits for partition 0 of `t`, without being a member of `g`.
 async fn commit(client: &mut TestClient, offset: i64) {
-    let partitions = vec![CommitPartition { offset, ..Default::default() }];
-    let topics = vec![CommitTopic { name: "t".into(), partitions }];
-    let request = OffsetCommitRequest { group: "g".into(), generation: -1, topics, ..Default::default() };
-    assert_eq!(client.call(request).await.topics[0].partitions[0].error, ErrorCode::None);
+    let partitions = vec![OffsetCommitRequestPartition { committed_offset: offset, ..Default::default() }];
+    let topics = vec![OffsetCommitRequestTopic { name: "t".into(), partitions }];
+    let request = OffsetCommitRequest {
+        group_id: "g".into(),
+        generation_id_or_member_epoch: -1,
+        topics,
+        ..Default::default()
+    };
+    assert_eq!(client.call(request).await.topics[0].partitions[0].error_code, ErrorCode::None);
 }
 
 /// `t` has 10 and 20 records, and `g` has committed 4 of the first partition.

@@ -44,7 +44,7 @@ async fn a_topic_is_exported_as_it_was_applied_also_with_native_settings() {
             "phalanx": { "1": { "length_max": 7, "annotations": { "team": "web" } } },
         });
         assert_eq!(operator.apply("t", &spec, true).await, Ok(Change::Created));
-        assert_eq!(client.metadata("t", 0).await.error, ErrorCode::UnknownTopicOrPartition);
+        assert_eq!(client.metadata("t", 0).await.error_code, ErrorCode::UnknownTopicOrPartition);
         assert_eq!(operator.apply("t", &spec, false).await, Ok(Change::Created));
         assert_eq!(operator.apply("t", &spec, false).await, Ok(Change::Unchanged));
         assert_eq!(json!(operator.export().await.definitions[0].spec), spec);

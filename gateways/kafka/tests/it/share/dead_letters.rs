@@ -11,8 +11,8 @@ const CONSENT: (&str, &str) = ("errors.deadletterqueue.group.enable", "true");
 async fn letters(client: &mut TestClient, topic: &str) -> Vec<String> {
     pass_seconds(40).await;
     let mut request = fetch(&[(0, 0)], 0);
-    request.topics[0].name = topic.into();
-    let mut rest = client.call(request).await.topics.remove(0).partitions.remove(0).records.to_bytes();
+    request.topics[0].topic = topic.into();
+    let mut rest = client.call(request).await.responses.remove(0).partitions.remove(0).records.to_bytes();
     let mut letters = Vec::new();
     while !rest.is_empty() {
         for (_, record) in RecordBatch::split_from(&mut rest).unwrap().records().unwrap() {
@@ -91,9 +91,12 @@ async fn too_many_waiting_dead_letters_stop_their_partition_and_none_is_dropped(
     a.fetch().await;
     assert_eq!(a.ack(0, 199, &[REJECT]).await, ErrorCode::None);
     client.produce(batch(&["x"])).await.unwrap();
-    let stopped = a.call().await.topics.remove(0).partitions.remove(0);
-    assert_eq!(stopped.error, ErrorCode::PolicyViolation);
-    assert!(stopped.acquired.is_empty() && stopped.message.unwrap().contains("80 dead letters wait"));
+    let stopped = a.call().await.responses.remove(0).partitions.remove(0);
+    assert_eq!(stopped.error_code, ErrorCode::PolicyViolation);
+    assert!(
+        stopped.acquired_records.is_empty()
+            && stopped.error_message.unwrap().contains("80 dead letters wait")
+    );
     assert_eq!(client.create("dlq.t", 1, &[CONSENT]).await, ErrorCode::None);
     assert_eq!(letters(&mut client, "dlq.t").await.len(), 200);
     assert_eq!(a.fetch().await, [(200, 200, 1)]);

@@ -34,7 +34,7 @@ async fn the_stored_form_of_a_store_stays_the_same() {
     assert_eq!(alter(&mut client, 5).await, ErrorCode::None);
     a.fetch().await;
     let digest = "cd0aa9856147b6c5b4ff2b7dfee5da20aa38253099ef1b4a64aced233c9afe29";
-    let store = format!("~gateway.kafka.share.{digest}.{:032x}.0", a.request.topics[0].id);
+    let store = format!("~gateway.kafka.share.{digest}.{:032x}.0", a.request.topics[0].topic_id);
     let position = fixture.native.log(&store).latest(vec!["position".into()]).await.unwrap().remove(0);
     assert_eq!(position.unwrap().message.body, b"\x04\x08\x07\x10\x01"[..]);
     let page = fixture.native.admin().peek(&format!("{store}/records"), Peek::default()).await.unwrap();
@@ -49,7 +49,7 @@ async fn a_lock_ends_unless_it_is_renewed_and_one_lost_lock_fails_all_acknowledg
     assert_eq!(a.fetch().await, [(0, 1, 1)]);
     pass_seconds(20).await;
     assert_eq!(a.ack(0, 0, &[RENEW]).await, ErrorCode::None);
-    b.request.wait_ms = 20_000;
+    b.request.max_wait_ms = 20_000;
     assert_eq!(b.fetch().await, [(1, 1, 2)]);
     for kind in [ACCEPT, RENEW] {
         assert_eq!(a.ack(0, 1, &[kind]).await, ErrorCode::InvalidRecordState);
@@ -113,14 +113,16 @@ async fn the_window_counts_from_the_first_open_record_and_ends_with_a_whole_batc
 async fn partitions_share_the_limits_of_a_fetch_and_what_does_not_fit_uses_up_no_delivery() {
     let (_fixture, mut client, mut a) = start(2).await;
     produced(&client.call(produce(1, batch(&["x", "y"]))).await).unwrap();
-    a.request.topics[0].partitions.push(PartitionAcks { index: 1, batches: Vec::new() });
-    a.request.bytes_max = 1;
+    a.request.topics[0]
+        .partitions
+        .push(AcknowledgePartition { partition_index: 1, acknowledgement_batches: Vec::new() });
+    a.request.max_bytes = 1;
     assert_eq!([a.fetch().await, a.fetch().await], [[(0, 1, 1)]; 2]);
     for index in [0, 1] {
         produced(&client.call(produce(index, batch(&["x", "y"]))).await).unwrap();
     }
     pass_seconds(1).await;
-    a.request.bytes_max = 1000;
+    a.request.max_bytes = 1000;
     a.limit_records(3);
     assert_eq!(a.fetch().await.iter().map(|(first, last, _)| last - first + 1).sum::<i64>(), 3);
     assert_eq!(a.fetch().await, [(3, 3, 1)]);
@@ -129,8 +131,8 @@ async fn partitions_share_the_limits_of_a_fetch_and_what_does_not_fit_uses_up_no
 #[tokio::test(start_paused = true)]
 async fn a_fetch_waits_for_its_bytes_and_then_takes_what_there_is() {
     let (_fixture, mut client, mut a) = start(0).await;
-    a.request.wait_ms = 8000;
-    a.request.bytes_min = 1000;
+    a.request.max_wait_ms = 8000;
+    a.request.min_bytes = 1000;
     let produce = async {
         for value in ["x", &"y".repeat(1000), "z"] {
             pass_seconds(1).await;

@@ -22,10 +22,11 @@ async fn members_keep_their_partitions_at_the_next_coordinator_and_silent_ones_a
     grow(client, 20).await;
     assert_eq!(beat(client, "b", epoch).await.unwrap().1.len(), 20);
     let group = describe(client).await;
-    assert_eq!((group.state.as_str(), group.members.len()), ("Stable", 1));
+    assert_eq!((group.group_state.as_str(), group.members.len()), ("Stable", 1));
     assert_eq!(beat(client, "b", -1).await, Ok((-1, vec![])));
-    let listed = client.call(ListGroupsRequest { kinds: vec!["Share".into()], ..Default::default() }).await;
-    assert_eq!(listed.groups[0].state, "Empty");
+    let listed =
+        client.call(ListGroupsRequest { types_filter: vec!["Share".into()], ..Default::default() }).await;
+    assert_eq!(listed.groups[0].group_state, "Empty");
 }
 
 #[tokio::test(start_paused = true)]
@@ -37,14 +38,14 @@ async fn a_share_group_and_a_consumer_group_cannot_have_the_same_id() {
     beat(client, "a", -1).await.unwrap();
     assert_eq!(consumer.beat(client).await, Err(ErrorCode::GroupIdNotFound));
     let mut outsider = TestConsumer::new("");
-    outsider.0.epoch = -1;
+    outsider.0.member_epoch = -1;
     assert_eq!(outsider.commit(client).await, ErrorCode::GroupIdNotFound);
     assert_eq!((delete_group(client).await, stores(&fixture).await), (ErrorCode::None, vec![]));
 
     let client = &mut fixture.configured("{}").connect();
     assert_eq!(consumer.beat(client).await, Ok(2));
     assert_eq!(beat(client, "a", 0).await, Err(ErrorCode::GroupIdNotFound));
-    let errors = [alter(client, 0).await, delete_offsets(client).await, describe(client).await.error];
+    let errors = [alter(client, 0).await, delete_offsets(client).await, describe(client).await.error_code];
     assert_eq!(errors, [ErrorCode::GroupIdNotFound; 3]);
 }
 
@@ -74,13 +75,15 @@ async fn a_topic_that_is_created_again_begins_anew_and_the_old_stores_go() {
     let old = stores(&fixture).await;
     client.recreate().await;
     client.produce(batch(&["x"])).await.unwrap();
-    assert_eq!(a.call().await.topics[0].partitions[0].error, ErrorCode::UnknownTopicId);
+    assert_eq!(a.call().await.responses[0].partitions[0].error_code, ErrorCode::UnknownTopicId);
     assert_eq!(a.ack(0, 2, &[ACCEPT]).await, ErrorCode::UnknownTopicId);
-    let epoch = describe(&mut client).await.members[0].epoch;
-    let response = client.call(ShareHeartbeatRequest { topics: None, ..heartbeat("a", epoch) }).await;
+    let epoch = describe(&mut client).await.members[0].member_epoch;
+    let response = client
+        .call(ShareGroupHeartbeatRequest { subscribed_topic_names: None, ..heartbeat("a", epoch) })
+        .await;
     let mut a = Worker::new(a.client, "a").await;
-    let assigned = PartitionsById { id: a.request.topics[0].id, partitions: vec![0, 1] };
-    assert_eq!(response.assignment.unwrap().topics, [assigned]);
+    let assigned = TopicIdPartitions { topic_id: a.request.topics[0].topic_id, partitions: vec![0, 1] };
+    assert_eq!(response.assignment.unwrap().topic_partitions, [assigned]);
     assert_eq!(a.fetch().await, [(0, 0, 1)]);
     pass_seconds(130).await;
     let left = stores(&fixture).await;
@@ -110,7 +113,9 @@ async fn an_added_partition_is_read_from_its_start_even_by_a_group_that_began_at
     produced(&client.call(produce(2, batch(&["x", "y"]))).await).unwrap();
     let mut a = Worker::new(fixture.configured("{}").connect(), "a").await;
     assert_eq!(beat(&mut a.client, "a", 0).await.unwrap().1, [0, 1, 2]);
-    a.request.topics[0].partitions.push(PartitionAcks { index: 2, batches: Vec::new() });
+    a.request.topics[0]
+        .partitions
+        .push(AcknowledgePartition { partition_index: 2, acknowledgement_batches: Vec::new() });
     assert_eq!(a.fetch().await, [(0, 1, 1)]);
 }
 

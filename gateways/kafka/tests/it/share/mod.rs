@@ -32,29 +32,32 @@ pub struct Worker {
 
 impl Worker {
     pub async fn new(mut client: TestClient, member: &str) -> Self {
-        let id = client.metadata("t", 0).await.id;
+        let id = client.metadata("t", 0).await.topic_id;
         let request = ShareFetchRequest {
-            group: "g".into(),
-            member: member.into(),
-            wait_ms: 1000,
-            bytes_min: 1,
-            bytes_max: 1 << 20,
-            records_max: 500,
+            group_id: "g".into(),
+            member_id: member.into(),
+            max_wait_ms: 1000,
+            min_bytes: 1,
+            max_bytes: 1 << 20,
+            max_records: 500,
             batch_size: 500,
-            topics: vec![TopicAcks { id, partitions: vec![PartitionAcks::default()] }],
+            topics: vec![AcknowledgeTopic {
+                topic_id: id,
+                partitions: vec![AcknowledgePartition::default()],
+            }],
             ..Default::default()
         };
         Self { client, request }
     }
 
     fn limit_records(&mut self, count: i32) {
-        self.request.records_max = count;
-        self.request.acquire_mode = 1;
+        self.request.max_records = count;
+        self.request.share_acquire_mode = 1;
     }
 
     fn next_request(&mut self) -> ShareFetchRequest {
         let request = self.request.clone();
-        self.request.session_epoch += 1;
+        self.request.share_session_epoch += 1;
         request
     }
 
@@ -68,24 +71,40 @@ impl Worker {
     }
 
     pub async fn ack(&mut self, first_offset: i64, last_offset: i64, types: &[u8]) -> ErrorCode {
-        let ShareFetchRequest { group, member, session_epoch, mut topics, .. } = self.next_request();
-        let batch = AckBatch { first_offset, last_offset, types: Bytes::copy_from_slice(types) };
-        topics[0].partitions[0].batches = vec![batch];
-        let request = ShareAckRequest { group, member, session_epoch, topics, is_renew_ack: true };
+        let ShareFetchRequest {
+            group_id: group,
+            member_id: member,
+            share_session_epoch: session_epoch,
+            mut topics,
+            ..
+        } = self.next_request();
+        let batch = AcknowledgementBatch {
+            first_offset,
+            last_offset,
+            acknowledge_types: Bytes::copy_from_slice(types),
+        };
+        topics[0].partitions[0].acknowledgement_batches = vec![batch];
+        let request = ShareAcknowledgeRequest {
+            group_id: group,
+            member_id: member,
+            share_session_epoch: session_epoch,
+            topics,
+            is_renew_ack: true,
+        };
         let response = self.client.call(request).await;
-        response.topics.first().map_or(response.error, |topic| topic.partitions[0].error)
+        response.responses.first().map_or(response.error_code, |topic| topic.partitions[0].error_code)
     }
 }
 
 /// Also checks that the response has each record that it locks.
 fn acquired(response: &ShareFetchResponse) -> Vec<Acquired> {
-    assert_eq!(response.error, ErrorCode::None);
+    assert_eq!(response.error_code, ErrorCode::None);
     let mut all = Vec::new();
-    for partition in response.topics.iter().flat_map(|topic| &topic.partitions) {
-        assert_eq!(partition.error, ErrorCode::None, "{:?}", partition.message);
+    for partition in response.responses.iter().flat_map(|topic| &topic.partitions) {
+        assert_eq!(partition.error_code, ErrorCode::None, "{:?}", partition.error_message);
         let records =
-            values(&FetchedPartition { records: partition.records.clone().into(), ..Default::default() });
-        for one in &partition.acquired {
+            values(&FetchPartitionData { records: partition.records.clone().into(), ..Default::default() });
+        for one in &partition.acquired_records {
             let has = |offset| records.binary_search_by_key(&offset, |(offset, _)| *offset).is_ok();
             assert!((one.first_offset..=one.last_offset).all(has));
             all.push((one.first_offset, one.last_offset, one.delivery_count));
@@ -115,50 +134,59 @@ async fn configure(client: &mut TestClient, name: &str, value: &str) {
     assert_eq!(set_for_group(client, name, value).await, ErrorCode::None);
 }
 
-fn heartbeat(member: &str, epoch: i32) -> ShareHeartbeatRequest {
+fn heartbeat(member: &str, epoch: i32) -> ShareGroupHeartbeatRequest {
     let topics = Some(vec!["t".into()]);
-    ShareHeartbeatRequest { group: "g".into(), member: member.into(), epoch, rack: None, topics }
+    ShareGroupHeartbeatRequest {
+        group_id: "g".into(),
+        member_id: member.into(),
+        member_epoch: epoch,
+        rack_id: None,
+        subscribed_topic_names: topics,
+    }
 }
 
 /// The member's epoch and partitions.
 pub async fn beat(client: &mut TestClient, member: &str, epoch: i32) -> Result<(i32, Vec<i32>), ErrorCode> {
     let response = client.call(heartbeat(member, epoch)).await;
-    let topics = response.assignment.unwrap_or_default().topics;
-    outcome(response.error, (response.epoch, topics.into_iter().flat_map(|one| one.partitions).collect()))
+    let topics = response.assignment.unwrap_or_default().topic_partitions;
+    outcome(
+        response.error_code,
+        (response.member_epoch, topics.into_iter().flat_map(|one| one.partitions).collect()),
+    )
 }
 
 /// The start offset and the lag in partition 0.
 async fn progress(client: &mut TestClient) -> Result<(i64, i64), ErrorCode> {
     let topics = Some(vec![TopicPartitions { name: "t".into(), partitions: vec![0] }]);
-    let groups = vec![ShareOffsetsQuery { group: "g".into(), topics }];
-    let group = client.call(ShareOffsetsRequest { groups }).await.groups.remove(0);
-    outcome(group.error, ())?;
+    let groups = vec![DescribeShareGroupOffsetsRequestGroup { group_id: "g".into(), topics }];
+    let group = client.call(DescribeShareGroupOffsetsRequest { groups }).await.groups.remove(0);
+    outcome(group.error_code, ())?;
     let partition = &group.topics[0].partitions[0];
-    outcome(partition.error, (partition.start_offset, partition.lag))
+    outcome(partition.error_code, (partition.start_offset, partition.lag))
 }
 
 async fn alter(client: &mut TestClient, start_offset: i64) -> ErrorCode {
-    let topics = vec![NewStartOffsets {
-        name: "t".into(),
-        partitions: vec![NewStartOffset { index: 0, start_offset }],
+    let topics = vec![AlterShareGroupOffsetsRequestTopic {
+        topic_name: "t".into(),
+        partitions: vec![AlterShareGroupOffsetsRequestPartition { partition_index: 0, start_offset }],
     }];
-    let response = client.call(AlterShareOffsetsRequest { group: "g".into(), topics }).await;
-    response.topics.first().map_or(response.error, |topic| topic.partitions[0].error)
+    let response = client.call(AlterShareGroupOffsetsRequest { group_id: "g".into(), topics }).await;
+    response.responses.first().map_or(response.error_code, |topic| topic.partitions[0].error_code)
 }
 
 async fn delete_offsets(client: &mut TestClient) -> ErrorCode {
-    let topics = vec![ShareTopicName { name: "t".into() }];
-    let response = client.call(DeleteShareOffsetsRequest { group: "g".into(), topics }).await;
-    response.topics.first().map_or(response.error, |topic| topic.error)
+    let topics = vec![DeleteShareGroupOffsetsRequestTopic { topic_name: "t".into() }];
+    let response = client.call(DeleteShareGroupOffsetsRequest { group_id: "g".into(), topics }).await;
+    response.responses.first().map_or(response.error_code, |topic| topic.error_code)
 }
 
 async fn delete_group(client: &mut TestClient) -> ErrorCode {
-    client.call(DeleteGroupsRequest { groups: vec!["g".into()] }).await.groups[0].error
+    client.call(DeleteGroupsRequest { groups_names: vec!["g".into()] }).await.results[0].error_code
 }
 
 async fn describe(client: &mut TestClient) -> DescribedShareGroup {
     client
-        .call(DescribeSharesRequest { groups: vec!["g".into()], with_operations: false })
+        .call(ShareGroupDescribeRequest { group_ids: vec!["g".into()], include_authorized_operations: false })
         .await
         .groups
         .remove(0)
