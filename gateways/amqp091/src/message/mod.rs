@@ -183,8 +183,9 @@ impl AmqpMessage {
             return None;
         };
         if death.get("queue")?.as_str()? == queue && exchange.len().max(key.len()) <= SHORT_STRING_BYTES_MAX {
+            let routing_key = routing_key::from_bytes(key);
             self.exchange = exchange.to_owned();
-            self.routing_key = routing_key::from_bytes(key);
+            self.routing_key = routing_key;
         }
         Some(())
     }
