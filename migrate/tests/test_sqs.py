@@ -209,3 +209,13 @@ def test_a_rehearsal_finds_the_message_of_a_batch_that_phalanx_rejects(source, m
         source.send_message(QueueUrl=url, MessageBody="1", **options)
     [row] = migration("mixed", visibility_s=60).run("--yes", "--rehearse", status=1)["queues"]
     assert (row["sampled"], row["copied"], row["rejected"]) == (3, 2, 1)
+
+
+def test_a_rehearsal_never_uses_up_the_only_receive_of_a_message(source, migration):
+    source.create_queue(QueueName="once-dead")
+    redrive = {"deadLetterTargetArn": "arn:aws:sqs:us-east-1:123456789012:once-dead", "maxReceiveCount": 1}
+    url = source.create_queue(QueueName="once", Attributes={"RedrivePolicy": json.dumps(redrive)})["QueueUrl"]
+    source.send_message(QueueUrl=url, MessageBody="1")
+    [problem] = migration("once*").run("--yes", "--rehearse", "--risk-redelivery", status=1)["problems"]
+    assert "maxReceiveCount is 1" in problem
+    assert len(source.receive_message(QueueUrl=url, **ALL)["Messages"]) == 1

@@ -132,6 +132,8 @@ class SqsMigration:
 
     def _skip_reason(self, queue: Definition) -> str:
         """Why a rehearsal must not read the queue; empty if it may."""
+        if int(queue.redrive.get("maxReceiveCount", 0)) == 1:
+            return "its maxReceiveCount is 1, so every sampled message would move to its dead-letter queue"
         if queue.redrive and not self._options.risk_redelivery:
             return "a further receive could move a message to its dead-letter queue (see --risk-redelivery)"
         return ""

@@ -16,6 +16,8 @@ RECEIVE_SHARE = 0.1
 RECEIVE_S_MAX = 2
 #: A rehearsal reads for at most this fraction of the visibility timeout, so that no message comes twice.
 SAMPLE_SHARE = 0.5
+#: Up to this visibility timeout, the rest of it is too short for a long poll of one second.
+SHORT_VISIBILITY_S = 3
 COUNTS = [f"ApproximateNumberOfMessages{state}" for state in ("", "NotVisible", "Delayed")]
 
 
@@ -48,7 +50,9 @@ class SqsQueue:
         size = 0
         deadline_s = time.monotonic() + self._visibility_s * SAMPLE_SHARE
         while len(deliveries) < count_max and size < SAMPLE_BYTES and time.monotonic() < deadline_s:
-            received = self._receive(count_max - len(deliveries), wait_s=1)
+            # A poll must end before the first messages reappear, or it would receive them a second time.
+            wait_s = 1 if not deliveries or self._visibility_s > SHORT_VISIBILITY_S else 0
+            received = self._receive(count_max - len(deliveries), wait_s)
             if not received:
                 break
             deliveries.update((one.fingerprint, one) for one in received)
