@@ -50,7 +50,8 @@ pub(crate) async fn peek(call: &Call, action: &str, mut input: Input) -> Result<
         let wanted = page.messages.into_iter().filter(|peeked| match peeked.state {
             PeekState::Ready => true,
             PeekState::Leased { .. } => shows_invisible,
-            PeekState::Delayed { .. } => shows_delayed,
+            // A returned message is stored as delayed while others go first, but it can be received.
+            PeekState::Delayed { .. } => shows_delayed || peeked.attempts > 0,
             _ => false,
         });
         for peeked in wanted {

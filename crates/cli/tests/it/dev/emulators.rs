@@ -132,6 +132,22 @@ fn messages_are_listed_without_being_received() {
 }
 
 #[test]
+fn a_message_that_was_made_visible_again_is_listed() {
+    let dir = tempdir().unwrap();
+    let dev = Dev::start(dir.path(), "--nodes 1");
+    let get = |path: &str| http(gateway(&dev, "sqs"), &format!("GET {path}"), "", "").1;
+    get("/?Action=CreateQueue&QueueName=jobs");
+    get("/jobs?Action=SendMessage&MessageBody=returned");
+    get("/jobs?Action=SendMessage&MessageBody=waiting");
+    let received = get("/jobs?Action=ReceiveMessage&VisibilityTimeout=900");
+    let (handle, _) = received.split_once("<ReceiptHandle>").unwrap().1.split_once('<').unwrap();
+    let handle = handle.replace('+', "%2B");
+    get(&format!("/jobs?Action=ChangeMessageVisibility&VisibilityTimeout=0&ReceiptHandle={handle}"));
+    let listed = get("/_aws/sqs/messages/us-east-1/000000000000/jobs");
+    assert!(listed.contains("<Body>returned</Body>"), "{listed}");
+}
+
+#[test]
 fn another_aws_service_is_told_in_its_own_format_what_is_served() {
     let dir = tempdir().unwrap();
     let dev = Dev::start(dir.path(), "--nodes 1");
