@@ -203,7 +203,8 @@ pub enum Command {
     Import(ImportCommand),
     /// Migrate from a running RabbitMQ, Kafka or SQS, including its messages. Requires Python.
     Migrate {
-        /// `rabbitmq`, `kafka` or `sqs`, followed by its options: see `phalanx migrate rabbitmq --help`.
+        /// `rabbitmq`, `kafka` or `sqs`, followed by its options: see `phalanx migrate rabbitmq --help`. With
+        /// the archive or the Debian package, first run `phalanx migrate install` to download its libraries.
         #[arg(value_name = "SOURCE", trailing_var_arg = true, allow_hyphen_values = true)]
         words: Vec<std::ffi::OsString>,
     },
