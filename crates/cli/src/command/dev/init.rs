@@ -28,7 +28,9 @@ pub async fn run(commands: &[String], environment: &BTreeMap<&'static str, Strin
         let mut shell = Command::new("/bin/sh");
         shell.args(["-c", command]).envs(environment).process_group(0);
         // Standard input and output belong to `--until-stdin-closes` and `--env`.
-        shell.stdin(Stdio::null()).stdout(io::stderr());
+        #[expect(clippy::disallowed_methods, reason = "the user's own command writes to it, not `phalanx`")]
+        let log = io::stderr();
+        shell.stdin(Stdio::null()).stdout(log);
         let mut child = shell.spawn().map_err(|error| failure(error.to_string()))?;
         let mut group = RunningGroup(child.id().and_then(|id| Pid::from_raw(id.cast_signed())));
         let status = child.wait().await?;

@@ -158,13 +158,16 @@ pub async fn run(command: QueueCommand, common: &CommonArgs) -> Outcome {
             let mut options = PurgeOptions::default();
             options.keep_in_flight = keep_in_flight;
             options.forget_deduplication_ids = forget_deduplication_ids;
-            let guarded = client.with_guards(!force).admin();
-            let removed = guarded.purge_queue_with(&name, options).await.map_err(unknown_purge)?;
-            show(common.output, &serde_json::json!({ "purged": name, "removed": removed }), || {
-                format!("{} removed from queue {name}", messages(removed))
-            })
+            purge(&client.with_guards(!force), &name, options, common.output).await
         }
     }
+}
+
+async fn purge(client: &Client, name: &str, options: PurgeOptions, output: OutputFormat) -> Outcome {
+    let removed = client.admin().purge_queue_with(name, options).await.map_err(unknown_purge)?;
+    show(output, &serde_json::json!({ "purged": name, "removed": removed }), || {
+        format!("{} removed from queue {name}", messages(removed))
+    })
 }
 
 async fn delete(client: &Client, name: &str, yes: bool, force: bool, output: OutputFormat) -> Outcome {
