@@ -14,6 +14,10 @@ import pytest
 from phalanx_harness import free_ports, wait_until
 from support import IN_JOURNAL, STORED, TAKEN, Migration, dev_node, total
 
+from phalanx_migrate.journal import Journal
+from phalanx_migrate.model import Report
+from phalanx_migrate.queues import outbox, rehearsal
+
 SHORT_MESSAGE_COUNT = 300
 #: moto reads a whole queue for each receive.
 QUEUE_MESSAGES = 500
@@ -219,3 +223,43 @@ def test_a_rehearsal_never_uses_up_the_only_receive_of_a_message(source, migrati
     [problem] = migration("once*").run("--yes", "--rehearse", "--risk-redelivery", status=1)["problems"]
     assert "maxReceiveCount is 1" in problem
     assert len(source.receive_message(QueueUrl=url, **ALL)["Messages"]) == 1
+
+
+@pytest.mark.parametrize(
+    ("name", "limit", "copied_count", "reason"),
+    [
+        ("roomless", {"ready_max_zero": True}, 0, "not rehearsed: the queue in Phalanx has no room"),
+        ("narrow", {"length_max": 2}, 2, "only 2 of 3 messages were sampled: the queue in Phalanx has no"),
+    ],
+)
+def test_a_rehearsal_reports_a_lack_of_room(source, target, migration, name, limit, copied_count, reason):
+    url = source.create_queue(QueueName=name)["QueueUrl"]
+    for _ in range(3):
+        source.send_message(QueueUrl=url, MessageBody="1")
+    with phalanx.Client([target["PHALANX_SERVERS"]]) as native:
+        native.admin.create_queue(name, phalanx.QueueSettings(**limit))
+    rehearsing = migration(name, visibility_s=60)
+    report = rehearsing.run("--yes", "--rehearse", status=1)
+    [problem] = report["problems"]
+    assert reason in problem and "NOT complete" in rehearsing.log
+    assert total(report["queues"], "copied") == copied_count
+
+
+def test_a_rehearsal_reports_messages_that_the_source_withholds(source, migration):
+    url = source.create_queue(QueueName="held-delayed")["QueueUrl"]
+    source.send_message(QueueUrl=url, MessageBody="1", DelaySeconds=900)
+    fifo = {"FifoQueue": "true", "ContentBasedDeduplication": "true"}
+    url = source.create_queue(QueueName="held-group.fifo", Attributes=fifo)["QueueUrl"]
+    for number in range(12):
+        source.send_message(QueueUrl=url, MessageBody=str(number), MessageGroupId="all")
+    delayed, group = migration("held-*", visibility_s=60).run("--yes", "--rehearse", status=1)["problems"]
+    assert "in flight or delayed" in delayed and "only 10 of 12" in group
+
+
+def test_a_rehearsal_that_ends_before_the_turn_of_a_queue_reports_it(target, tmp_path):
+    report = Report()
+    with phalanx.Client([target["PHALANX_SERVERS"]]) as native:
+        native.admin.create_queue("late")
+        journal = Journal(tmp_path, ["test"], outbox.SCHEMA, False)
+        rehearsal.QueueRehearsal("late", None, native, "late", journal, 10, "").describe(report)
+    assert report.problems == ["late: not rehearsed: the rehearsal was interrupted"]

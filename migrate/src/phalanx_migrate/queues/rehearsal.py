@@ -18,7 +18,7 @@ from ..model import MigrationError, Report, Step
 from ..output import explain
 from . import target
 from .outbox import BATCH_BYTES, TAKE_COUNT_MAX, queue_key, size_of
-from .source import Delivery, SourceQueue
+from .source import SAMPLE_BYTES, Backlog, Delivery, SourceQueue
 
 #: The journal marks a rehearsed queue with its uid, and with this value once its migration has started.
 MIGRATING = "migrating"
@@ -46,9 +46,15 @@ class QueueRehearsal:
         #: The number of messages that Phalanx cannot accept, by reason.
         self._rejections: Counter[str] = Counter()
         info = client.admin.queue_info(queue)
-        self._count_max = min(count_max, target.room(info)[0])
+        self._count_max = count_max
+        self._room_count = target.room(info)[0]
+        #: Stays false if a signal stops the run before the turn of this queue.
+        self._has_started = False
+        #: Why the sample is smaller than was asked for, although the source has more; empty if it is not.
+        self._shortfall = ""
+        self._is_at_size_limit = False
         obstacle = _obstacle(journal, client, info)
-        self._skip_reason = obstacle or skip_reason
+        self._skip_reason = obstacle or _no_room(info) or skip_reason
         if not obstacle:
             # Also for a queue that is skipped, because it may receive the dead letters of another one.
             journal.put(_key(client, queue), info.queue.uid)
@@ -56,9 +62,14 @@ class QueueRehearsal:
     def step(self, is_finishing: bool) -> Step:
         if self._skip_reason:
             return Step.DONE
+        self._has_started = True
+        # Counting delivers nothing, so the runner may retry it.
+        backlog = self._source.backlog()
         try:
-            deliveries = self._source.sample(self._count_max)
+            deliveries = self._source.sample(min(self._count_max, self._room_count))
             self._sampled_count = len(deliveries)
+            self._is_at_size_limit = sum(len(one.message.body) for one in deliveries) >= SAMPLE_BYTES
+            self._shortfall = self._explain_shortfall(backlog)
             self._copy(deliveries)
         except phalanx.QueueFull:
             raise MigrationError("the queue in Phalanx is full: use a smaller --sample") from None
@@ -74,6 +85,13 @@ class QueueRehearsal:
         problems = [f"messages that cannot be migrated: {n:,}: {why}" for why, n in self._rejections.items()]
         if self._skip_reason:
             problems.append(f"not rehearsed: {self._skip_reason}")
+        elif not self._has_started:
+            problems.append("not rehearsed: the rehearsal was interrupted")
+        elif self._shortfall and self._is_at_size_limit:
+            # This limit is part of what a sample is, and no option raises it.
+            report.notes.append(f"{self.name}: {self._shortfall}")
+        elif self._shortfall:
+            problems.append(self._shortfall)
         report.problems += [f"{self.name}: {problem}" for problem in problems]
         info = target.find_queue(self._client, self._queue)
         report.add(
@@ -84,6 +102,21 @@ class QueueRehearsal:
             rejected=self._rejections.total(),
             in_phalanx=target.depth(info) if info else None,
         )
+
+    def _explain_shortfall(self, backlog: Backlog) -> str:
+        """`backlog` is from before the sample was read."""
+        if backlog.hidden and not backlog.ready and not self._sampled_count:
+            return "not rehearsed: all of its messages are in flight or delayed"
+        expected_count = min(self._count_max, backlog.ready)
+        if self._sampled_count >= expected_count:
+            return ""
+        if self._is_at_size_limit:
+            reason = f"a sample ends at {SAMPLE_BYTES >> 20} MiB"
+        elif self._sampled_count >= self._room_count:
+            reason = "the queue in Phalanx has no room for more"
+        else:
+            reason = "the source delivered no more in time"
+        return f"only {self._sampled_count:,} of {expected_count:,} messages were sampled: {reason}"
 
     def _copy(self, deliveries: list[Delivery]) -> None:
         self._rejections.update(one.defect for one in deliveries if one.defect)
@@ -112,8 +145,12 @@ def plan_queue(
     journal: Journal, client: phalanx.Client, info: phalanx.QueueInfo | None, skip_reason: str
 ) -> list[str]:
     """The problems that a rehearsal will have with a queue. `info` is `None` if Phalanx lacks the queue."""
-    reason = _obstacle(journal, client, info) or skip_reason
+    reason = _obstacle(journal, client, info) or _no_room(info) or skip_reason
     return [f"not rehearsed: {reason}"] if reason else []
+
+
+def _no_room(info: phalanx.QueueInfo | None) -> str:
+    return "the queue in Phalanx has no room for a message" if info and not target.room(info)[0] else ""
 
 
 def _obstacle(journal: Journal, client: phalanx.Client, info: phalanx.QueueInfo | None) -> str:
