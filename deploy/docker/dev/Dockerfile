@@ -1,9 +1,11 @@
 # `phalanx dev` as a replacement for the images of LocalStack, RabbitMQ, Kafka and other emulators in tests.
 # docs/guide/testing.md says what it reads of their set-ups. From the root of the repository:
 #
-#   docker build -f deploy/docker/Dockerfile -t phalanx .
+#   docker build -f deploy/docker/Dockerfile -t localhost/phalanx .
 #   docker build -f deploy/docker/dev/Dockerfile -t phalanx-dev .
-ARG PHALANX_IMAGE=phalanx
+#
+# Without `localhost/`, a build would download whatever Docker Hub has under that name if the first image is missing.
+ARG PHALANX_IMAGE=localhost/phalanx
 FROM ${PHALANX_IMAGE} AS phalanx
 
 FROM debian:bookworm-slim
