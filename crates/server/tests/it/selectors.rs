@@ -180,7 +180,7 @@ async fn a_selector_that_cannot_be_served_is_refused_with_the_reason() {
     for (queue, selector, reason) in [
         ("jobs", "color =", "column"),
         ("jobs", "a = 1; copy if a = 2", "copy"),
-        ("fair", RED, "out of turn"),
+        ("fair", RED, "not supported on a fair queue"),
     ] {
         let unary = client.receiver(queue).selector(selector).receive(1, Duration::ZERO).await.err();
         for error in [unary, client.consumer(queue).selector(selector).open().await.err()] {
