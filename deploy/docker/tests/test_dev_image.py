@@ -19,7 +19,7 @@ from phalanx_harness.repository import binary
 ENTRYPOINT = "/opt/phalanx-dev/entrypoint"
 ENVIRONMENT = {
     "PATH": "/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
-    "HOME": "/root",
+    "HOME": "/tmp/home",
     "AWS_PAGER": "",
     "AWS_EC2_METADATA_DISABLED": "true",
     "PHALANX_DEV_ROOT": "/opt/mounts",
@@ -30,7 +30,7 @@ SET_UP = """
 ip link set lo up
 mount --bind "$1" usr/local/bin/phalanx
 shift
-for path in usr/local/bin opt root tmp; do mount --no-canonicalize --rbind "$path" "/$path"; done
+for path in usr/local/bin opt tmp; do mount --no-canonicalize --rbind "$path" "/$path"; done
 cd /
 /opt/phalanx-dev/tool --install
 exec "$@"
@@ -75,7 +75,7 @@ def started(
 ) -> Iterator[Container]:
     """Starts a container with these mounted files, and checks at the end that SIGTERM stops it."""
     shutil.copytree(ROOT / "deploy/docker/dev", folder / "opt/phalanx-dev")
-    for path in ["usr/local/bin", "root", "tmp"]:
+    for path in ["usr/local/bin", "tmp"]:
         (folder / path).mkdir(parents=True)
     (folder / "usr/local/bin/phalanx").touch()
     for path, content in files.items():
