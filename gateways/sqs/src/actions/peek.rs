@@ -50,8 +50,9 @@ pub(crate) async fn peek(call: &Call, action: &str, mut input: Input) -> Result<
         let wanted = page.messages.into_iter().filter(|peeked| match peeked.state {
             PeekState::Ready => true,
             PeekState::Leased { .. } => shows_invisible,
-            // A returned message is stored as delayed while others go first, but it can be received.
-            PeekState::Delayed { .. } => shows_delayed || peeked.attempts > 0,
+            // A delayed message that was received before is hidden by a change of its visibility.
+            PeekState::Delayed { .. } if peeked.attempts > 0 => shows_invisible,
+            PeekState::Delayed { .. } => shows_delayed,
             _ => false,
         });
         for peeked in wanted {

@@ -25,9 +25,10 @@ impl Queue {
         for (sequence, slot) in self.peek_candidates(query, scope, topic) {
             // A message that a subscription has not pulled has its key in the topic.
             let owner = topic.filter(|_| sequence >= self.messages.next_sequence()).unwrap_or(self);
-            let wanted = scope.state.is_none_or(|state| is_in_state(&slot, state))
-                && !owner.messages.is_cancelled(sequence)
-                && query.group.is_none_or(|key| owner.messages.key_of(&slot) == key);
+            let wanted =
+                scope.state.is_none_or(|state| is_in_state(self.shown_state(sequence, &slot), state))
+                    && !owner.messages.is_cancelled(sequence)
+                    && query.group.is_none_or(|key| owner.messages.key_of(&slot) == key);
             let more = if wanted { page.take(sequence, &slot) } else { page.step(sequence) };
             if !more {
                 break;
@@ -48,7 +49,8 @@ impl Queue {
         let mut last = after;
         for next in self.messages.delayed().after(after, wall) {
             let Some(slot) = self.messages.get(next.1) else { continue };
-            let wanted = query.group.is_none_or(|key| self.messages.key_of(&slot) == key);
+            let wanted = !self.messages.is_yielding(next.1)
+                && query.group.is_none_or(|key| self.messages.key_of(&slot) == key);
             let more = if wanted { page.take(next.1, &slot) } else { page.step(next.1) };
             if !more {
                 return DelayedPage { messages: page.page.messages, next: Some(last) };
@@ -58,8 +60,15 @@ impl Queue {
         DelayedPage { messages: page.page.messages, next: None }
     }
 
-    fn message_state(&self, slot: &Slot) -> MessageState {
-        match slot.state {
+    /// A message that yields to others (`returns_last`) is stored as delayed. It is shown as ready, as the
+    /// queue's counts do, because it waits only for its turn.
+    fn shown_state(&self, sequence: Sequence, slot: &Slot) -> SlotState {
+        let is_yielding = slot.state == SlotState::Delayed && self.messages.is_yielding(sequence);
+        if is_yielding { SlotState::Ready } else { slot.state }
+    }
+
+    fn message_state(&self, sequence: Sequence, slot: &Slot) -> MessageState {
+        match self.shown_state(sequence, slot) {
             SlotState::Ready => MessageState::Ready,
             SlotState::Parked => MessageState::Parked,
             SlotState::Leaving => MessageState::Leaving,
@@ -93,8 +102,8 @@ impl Queue {
     }
 }
 
-fn is_in_state(slot: &Slot, state: StateFilter) -> bool {
-    match slot.state {
+fn is_in_state(shown: SlotState, state: StateFilter) -> bool {
+    match shown {
         SlotState::Ready => state == StateFilter::Ready,
         SlotState::Delayed | SlotState::DelayedByWallClock => state == StateFilter::Delayed,
         SlotState::Leased => state == StateFilter::Leased,
@@ -132,7 +141,7 @@ impl Pager<'_> {
             attempts: slot.proven_attempts(),
             unproven_attempts: slot.losses.unproven(),
             return_reason: slot.losses.reason(),
-            state: self.queue.message_state(slot),
+            state: self.queue.message_state(sequence, slot),
             park_reason: self.queue.shown_park_reason(slot),
             is_auto_ack: self.queue.lease_of_slot(slot).is_some_and(Lease::is_auto_ack),
             header_changes: self.queue.messages.header_changes(sequence),

@@ -2,6 +2,7 @@
 
 use SettleAction::{Ack, Nack, Release};
 use phalanx_state_machine::command::{Attach, Detach, GroupMode, SetWindow};
+use phalanx_state_machine::machine::{MessageState, PeekScope, StateFilter};
 
 use super::credit::{attach, messages};
 use super::*;
@@ -124,6 +125,25 @@ fn failed_messages_take_turns_with_those_that_wait_and_need_no_time() {
             assert_eq!(sequences(&got), [expected]);
             world.settle(ANN, item(Nack, got[0].token)).unwrap();
         }
+    }
+}
+
+#[test]
+fn a_failed_message_that_waits_for_its_turn_is_shown_as_ready() {
+    for mut world in both() {
+        world.send(&["", ""]);
+        let receive = Receive { returns_last: true, messages_max: 1, ..Receive::default() };
+        let got = world.receive_as(ANN, receive).unwrap();
+        world.settle(ANN, item(Nack, got[0].token)).unwrap();
+
+        let count_in = |state| {
+            let scope = PeekScope { state: Some(state), ..PeekScope::default() };
+            world.machine().peek_in(UID, &ALL, &scope).unwrap().messages.len()
+        };
+        assert_eq!(world.peek()[0].state, MessageState::Ready);
+        assert_eq!(count_in(StateFilter::Ready), 2);
+        assert_eq!(count_in(StateFilter::Delayed), 0);
+        assert_eq!(world.machine().delayed_page(UID, (0, 0), &ALL).unwrap().messages, []);
     }
 }
 

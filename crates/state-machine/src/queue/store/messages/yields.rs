@@ -52,6 +52,10 @@ impl Messages {
         self.table.notes.if_allocated()?.yields.in_order.first().copied()
     }
 
+    pub(in crate::queue) fn is_yielding(&self, sequence: Sequence) -> bool {
+        self.table.notes.yields.of(sequence).is_some()
+    }
+
     pub(in crate::queue) fn yield_count(&self) -> usize {
         self.table.notes.yields.by_message.len()
     }
