@@ -26,6 +26,7 @@
 //! - An [`ObjectSource`] shows operators the [`objects`] that clients made, and their [`Connections`].
 //! - [`catalog_objects`] is that source for objects that are each one queue, topic or subscription.
 //! - [`test_message`] is the action with which an operator sends a message to an object.
+//! - [`is_cluster_serving`] gives a health path its result.
 //! - [`metrics`] collects what the node shows of its gateways on `/metrics`.
 //!
 //! A gateway keeps no durable state, and many gateways work on one cluster. These parts help with that:
@@ -44,6 +45,7 @@
 mod access;
 mod caller;
 pub mod catalog_objects;
+mod cluster_health;
 pub mod config;
 mod connections;
 pub mod deliver;
@@ -79,6 +81,7 @@ pub mod upgrade;
 
 pub use access::{Caller, Credentials, LoginError, LoginOrigin, Resource};
 pub use caller::{AccessKey, Callers, Directory, NodeCertificates, OpenDirectory, RESERVED_PREFIX};
+pub use cluster_health::is_cluster_serving;
 pub use connections::{ConnectionGuard, Connections, ConsumerGuard};
 pub use election::{Election, ElectionState};
 pub use feature_level::{BOOKS_LEVEL, FeatureLevel};

@@ -17,10 +17,10 @@ pub(crate) fn is_check(request: &Request<Bytes>) -> bool {
         && !request.headers().contains_key(AUTHORIZATION)
 }
 
-pub(crate) fn response(is_set_up: bool) -> Response<ResponseBody> {
-    let body = if is_set_up { HEALTHY } else { UNHEALTHY };
+pub(crate) fn response(is_healthy: bool) -> Response<ResponseBody> {
+    let body = if is_healthy { HEALTHY } else { UNHEALTHY };
     let mut response = Response::new(ResponseBody::from(body.to_owned()));
-    *response.status_mut() = if is_set_up { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
+    *response.status_mut() = if is_healthy { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
     response
 }

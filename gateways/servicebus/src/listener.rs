@@ -6,8 +6,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use http::{Request, Response};
 use phalanx_amqp10_wire::{Attach, Open, Settings};
-use phalanx_gateway::MemoryPool;
 use phalanx_gateway::http::{HttpLimits, HttpServer, Login, ResponseBody};
+use phalanx_gateway::{MemoryPool, is_cluster_serving};
 use phalanx_gateway_amqp10_kit::hosts;
 use phalanx_gateway_amqp10_kit::port::{self, CONNECTIONS_MAX, Claim, Endpoint};
 
@@ -81,7 +81,7 @@ async fn respond(
     response_memory: MemoryPool,
 ) -> Response<ResponseBody> {
     if let Some(set_up) = state.dev_set_up.as_ref().filter(|_| health::is_check(&request)) {
-        return health::response(set_up.is_cancelled());
+        return health::response(set_up.is_cancelled() && is_cluster_serving(&state.callers.own()).await);
     }
     let route = Box::pin(rest::Route::of(&state, &request)).await;
     let (api, response) = match route {

@@ -134,7 +134,8 @@ impl SqsGateway {
         }
         let settings = &self.0.settings;
         if settings.is_dev
-            && let Some(response) = localstack::health(&head, settings.dev_set_up.is_cancelled())
+            && let Some(response) =
+                localstack::health(&head, settings.dev_set_up.is_cancelled(), &self.0.callers).await
         {
             return response;
         }

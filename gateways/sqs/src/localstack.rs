@@ -4,6 +4,7 @@ use http::header::{CONTENT_TYPE, HeaderValue};
 use http::request::Parts;
 use http::{Response, StatusCode};
 use phalanx_gateway::http::ResponseBody;
+use phalanx_gateway::{Callers, is_cluster_serving};
 
 /// Marks a request of an init script. Such a script would wait for its own end if it got status 503.
 const INIT_SCRIPT_HEADER: &str = "phalanx-init";
@@ -12,7 +13,11 @@ const INIT_SCRIPT_HEADER: &str = "phalanx-init";
 ///
 /// The JSON is written by hand because health checks search it for strings such as `"completed": true,`,
 /// with LocalStack's spaces and order of keys.
-pub(crate) fn health(head: &Parts, is_set_up: bool) -> Option<Response<ResponseBody>> {
+pub(crate) async fn health(
+    head: &Parts,
+    is_set_up: bool,
+    callers: &Callers,
+) -> Option<Response<ResponseBody>> {
     if !head.method.is_safe() {
         return None;
     }
@@ -21,8 +26,13 @@ pub(crate) fn health(head: &Parts, is_set_up: bool) -> Option<Response<ResponseB
     let (is_ready, body) = match path {
         // `/health` is the path of ElasticMQ and of early versions of LocalStack, but may also name a queue.
         "/_localstack/health" | "/health" if !is_action => {
-            let is_running = is_set_up || head.headers.contains_key(INIT_SCRIPT_HEADER);
-            let state = if is_running { "running" } else { "starting" };
+            let has_started = is_set_up || head.headers.contains_key(INIT_SCRIPT_HEADER);
+            let is_running = has_started && is_cluster_serving(&callers.own()).await;
+            let state = match (has_started, is_running) {
+                (_, true) => "running",
+                (true, false) => "error",
+                (false, false) => "starting",
+            };
             let scripts = if is_set_up { "initialized" } else { "initializing" };
             let services = format!(r#"{{"sns": "{state}", "sqs": "{state}"}}"#);
             (is_running, format!(r#"{{"services": {services}, "features": {{"initScripts": "{scripts}"}}}}"#))

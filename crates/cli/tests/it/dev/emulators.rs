@@ -5,6 +5,7 @@ use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::path::Path;
 
+use rustix::process::{Signal, kill_process};
 use serde_json::{Value, json};
 use tempfile::tempdir;
 
@@ -73,6 +74,21 @@ fn health_paths_pass_only_after_the_init_commands() {
         serde_json::from_str::<Value>(&body).unwrap();
     }
     assert!(process.wait().unwrap().success());
+}
+
+#[test]
+fn health_paths_fail_without_a_quorum() {
+    let dir = tempdir().unwrap();
+    let dev = Dev::start(dir.path(), "--nodes 3");
+    let sqs = || http(gateway(&dev, "sqs"), "GET /_localstack/health", "", "");
+    let servicebus = || http(gateway(&dev, "servicebus-admin"), "GET /health", "", "");
+    wait_until("both pass", || sqs().0 == 200 && servicebus().0 == 200);
+
+    for node in [1, 2] {
+        kill_process(dev.node_pid(node), Signal::KILL).unwrap();
+    }
+    wait_until("SQS reports it", || matches!(sqs(), (503, body) if body.contains(r#""sqs": "error""#)));
+    wait_until("Service Bus reports it", || servicebus().0 == 503);
 }
 
 #[test]
