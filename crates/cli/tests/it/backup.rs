@@ -244,6 +244,7 @@ async fn a_backup_that_is_damaged_or_comes_too_late_leaves_the_cluster_as_it_was
         assert_eq!(error.lines().count(), 1, "{error}");
     };
     refused(&["backup", "restore", &whole, "-o", "json"], "empty cluster");
+    refused(&["backup", "create", &format!("{damaged}/one.phx")], "there is no folder");
 
     client.admin().delete_queue(ORDERS).await.expect("it is there");
     let bytes = std::fs::read(&file).expect("a file");

@@ -112,6 +112,10 @@ async fn create(admin: &Admin, file: &Path, options: BackupOptions, common: &Com
         return Ok(());
     }
     let object = parse_object(file)?;
+    if object.is_none() && !folder_of(file).is_dir() {
+        let why = format!("there is no folder {}: create it first", folder_of(file).display());
+        return Err(file_error(file, &why));
+    }
     let mut attempt = 1;
     let created = loop {
         let made = match (admin.create_backup_with(options).await, &object) {
@@ -130,10 +134,13 @@ async fn create(admin: &Admin, file: &Path, options: BackupOptions, common: &Com
     show(common.output, &created, || format!("{}: {} bytes", created.file, thousands(created.bytes)))
 }
 
+fn folder_of(file: &Path) -> &Path {
+    file.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."))
+}
+
 /// Makes the new name of a file durable.
 async fn sync_dir(file: &Path) -> io::Result<()> {
-    let dir = file.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    fs::File::open(dir).await?.sync_all().await
+    fs::File::open(folder_of(file)).await?.sync_all().await
 }
 
 /// Creates a file that only its owner can read. A leftover file is removed first, because it may be readable
