@@ -30,7 +30,7 @@ pub(super) struct ProducerWorker {
 }
 
 /// What the worker has to wait for, according to one consistent view of the window.
-struct Activity {
+struct PendingWork {
     /// Whether a batch is ready to be sent.
     has_batch: bool,
     /// Whether a batch was sent on the current stream and is not confirmed yet.
@@ -133,7 +133,7 @@ impl ProducerWorker {
         let mut leader_probe = LeaderProbe::new(&self.shared.router, &self.queue, &target);
         let mut writable = true;
         loop {
-            let Activity { has_batch, awaits_response, lingers_until } = self.activity()?;
+            let PendingWork { has_batch, awaits_response, lingers_until } = self.pending_work()?;
             // Silence is a failure only while a batch is unconfirmed. An idle stream may stay silent.
             stall.set_waiting(awaits_response);
             leader_probe.set_waiting(awaits_response);
@@ -184,13 +184,13 @@ impl ProducerWorker {
     }
 
     /// Reads the window under one lock. Returns `None` if the producer is closed and its window is empty.
-    fn activity(&self) -> Option<Activity> {
+    fn pending_work(&self) -> Option<PendingWork> {
         let now = Instant::now();
         let state = self.window.lock();
         if state.is_finished() {
             return None;
         }
-        Some(Activity {
+        Some(PendingWork {
             has_batch: state.has_batch_to_send(now),
             awaits_response: state.sent_count > 0,
             // A timer in the past would fire immediately, and spin the loop while the batch cannot be sent.

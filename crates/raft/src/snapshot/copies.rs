@@ -44,11 +44,11 @@ pub(crate) struct Copies {
     pub(super) executor: Arc<dyn Executor>,
     /// The partial copy. The blocking job that works on it holds the lock, even if its caller is cancelled.
     incoming: Arc<tokio::sync::Mutex<Incoming>>,
-    activity: Mutex<Activity>,
+    activity: Mutex<CopyActivity>,
     is_closed: AtomicBool,
 }
 
-struct Activity {
+struct CopyActivity {
     progress: Option<CopyProgress>,
     last_step_at: Instant,
     /// The replica's applied index at [`FOLLOWS_LOG_AFTER`] after the last step.
@@ -72,7 +72,11 @@ impl Copies {
             wal: Arc::clone(&shared.wal),
             executor: Arc::clone(&shared.executor),
             incoming: Arc::new(tokio::sync::Mutex::new(Incoming::new(rows, kind, shared.chunk_bytes))),
-            activity: Mutex::new(Activity { progress: None, last_step_at: Instant::now(), applied: None }),
+            activity: Mutex::new(CopyActivity {
+                progress: None,
+                last_step_at: Instant::now(),
+                applied: None,
+            }),
             is_closed: AtomicBool::new(false),
         }
     }

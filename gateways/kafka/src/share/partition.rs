@@ -21,7 +21,7 @@ pub(super) struct SharePartition {
     pub(super) leases: Mutex<BTreeMap<u64, Lease>>,
     /// The delivery limit that the subscription was last seen with, or 0 if unknown.
     delivery_count_max: AtomicU32,
-    activity: watch::Sender<Activity>,
+    activity: watch::Sender<PartitionActivity>,
 }
 
 #[derive(Clone, Copy)]
@@ -31,7 +31,7 @@ pub(super) struct Lease {
 }
 
 #[derive(Clone, Copy, Default)]
-struct Activity {
+struct PartitionActivity {
     is_locked: bool,
     /// Whether something has changed that the lock holder may not have seen.
     is_outdated: bool,
@@ -47,7 +47,7 @@ struct Idle {
 
 /// Held by the one fetch that is acquiring records.
 pub(super) struct FetchLock<'a> {
-    activity: &'a watch::Sender<Activity>,
+    activity: &'a watch::Sender<PartitionActivity>,
     log_ends: &'a LogEnds,
     log: &'a str,
 }
@@ -87,7 +87,7 @@ impl SharePartition {
         let is_taken = self.activity.send_if_modified(|activity| {
             let is_free = !activity.is_locked && activity.idle.is_none_or(is_over);
             if is_free {
-                *activity = Activity { is_locked: true, ..Activity::default() };
+                *activity = PartitionActivity { is_locked: true, ..PartitionActivity::default() };
             }
             is_free
         });

@@ -9,7 +9,7 @@ use phalanx_operator::books::discard_reasons;
 use phalanx_operator::cluster::{ClusterView, group_name};
 use serde::Serialize;
 
-use super::verdict::{Severity, Verdict};
+use super::verdict::{CheckLevel, Verdict};
 use crate::args::{CheckArgs, CheckCommand, CheckQueueArgs, CommonArgs};
 use crate::command::connect;
 use crate::terminal::output::{self, Failure, Outcome, duration, millis};
@@ -18,7 +18,7 @@ use crate::terminal::output::{self, Failure, Outcome, duration, millis};
 const CLOCK_STEP_REPORTED: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// Exit status when a wrong command line or configuration prevents the check.
-pub const EXIT_CHECK_UNKNOWN: u8 = Severity::Unknown as u8;
+pub const EXIT_CHECK_UNKNOWN: u8 = CheckLevel::Unknown as u8;
 
 /// Result of a check.
 #[derive(Debug, Serialize)]
@@ -39,7 +39,7 @@ impl Finding {
         Self { verdict: Verdict::default(), notes: Vec::new(), summary, metrics }
     }
 
-    pub(super) fn add(&mut self, level: Severity, what: String) {
+    pub(super) fn add(&mut self, level: CheckLevel, what: String) {
         self.verdict.add(level, what);
     }
 
@@ -66,8 +66,11 @@ pub async fn run(args: CheckArgs, common: &CommonArgs) -> Outcome {
         Ok(finding) => finding,
         Err(failure) => {
             // An unreachable cluster is critical. A usage error says nothing about the cluster.
-            let level =
-                if failure.exit_code == output::EXIT_USAGE { Severity::Unknown } else { Severity::Critical };
+            let level = if failure.exit_code == output::EXIT_USAGE {
+                CheckLevel::Unknown
+            } else {
+                CheckLevel::Critical
+            };
             let mut finding = Finding::new(String::new(), Vec::new());
             finding.add(level, failure.message.replace('\n', " "));
             finding
@@ -75,7 +78,7 @@ pub async fn run(args: CheckArgs, common: &CommonArgs) -> Outcome {
     };
     output::show(common.output, &finding, || finding.line())?;
     match finding.verdict.status {
-        Severity::Ok => Ok(()),
+        CheckLevel::Ok => Ok(()),
         level => Err(Failure::silent(level as u8)),
     }
 }
@@ -117,7 +120,7 @@ async fn check_region(lag_warning: Option<u64>, common: &CommonArgs) -> Result<F
     };
     let cluster = ClusterView::take(&client.admin()).await?;
     let mut finding = check_cluster(&cluster, lag_warning.unwrap_or(u64::MAX));
-    if lag_warning.is_none() && matches!(finding.verdict.status, Severity::Ok) {
+    if lag_warning.is_none() && matches!(finding.verdict.status, CheckLevel::Ok) {
         Box::pin(super::check_queues::note_stalled_objects(&client, &mut finding)).await;
     }
     Ok(finding)
@@ -141,7 +144,7 @@ fn check_cluster(cluster: &ClusterView, lag_warning: u64) -> Finding {
     let mut finding = Finding { verdict: Verdict::of(cluster), ..Finding::new(summary, metrics) };
     for group in groups.iter().filter(|group| group.lag > lag_warning) {
         let what = format!("{}: a replica is {} entries behind", group_name(group.group), group.lag);
-        finding.add(Severity::Warning, what);
+        finding.add(CheckLevel::Warning, what);
     }
     note_clock_step(cluster, SystemTime::now(), &mut finding);
     finding
@@ -176,8 +179,8 @@ fn check_queue(args: &CheckQueueArgs, info: &QueueInfo) -> Finding {
     let mut finding = Finding::new(summary, metrics);
     let over = |limit: Option<u64>, value: u64| limit.is_some_and(|limit| value > limit);
     let level = |critical, warning, value| match (over(critical, value), over(warning, value)) {
-        (true, _) => Some(Severity::Critical),
-        (false, true) => Some(Severity::Warning),
+        (true, _) => Some(CheckLevel::Critical),
+        (false, true) => Some(CheckLevel::Warning),
         (false, false) => None,
     };
     if let Some(level) = level(args.ready_critical, args.ready_warning, info.ready) {
@@ -188,7 +191,7 @@ fn check_queue(args: &CheckQueueArgs, info: &QueueInfo) -> Finding {
     }
     if args.consumers_min.is_some_and(|least| attached < least) {
         let what = format!("queue {name}: {attached} consumers are attached");
-        finding.add(Severity::Critical, what);
+        finding.add(CheckLevel::Critical, what);
     }
     finding
 }
@@ -218,9 +221,9 @@ mod tests {
         let two_nodes =
             |leader| cluster_view([1, 2].map(|node| view(node, reach, vec![group(1, leader, 2, 5)])).into());
         let dead = check_cluster(&two_nodes(Some(1)), u64::MAX);
-        assert_eq!(dead.verdict.status, Severity::Warning);
+        assert_eq!(dead.verdict.status, CheckLevel::Warning);
         let leaderless = check_cluster(&two_nodes(None), u64::MAX);
-        assert_eq!(leaderless.verdict.status, Severity::Critical);
+        assert_eq!(leaderless.verdict.status, CheckLevel::Critical);
         assert!(
             leaderless.line().starts_with("PHALANX CRITICAL: shard 1 has no leader"),
             "{}",
@@ -266,7 +269,7 @@ mod tests {
         };
         assert_eq!(
             [told(1_000, 10_000).verdict.status, told(5_000, 1_000_000).verdict.status],
-            [Severity::Ok; 2]
+            [CheckLevel::Ok; 2]
         );
         let line = told(900, 10_000).line();
         let expected = "PHALANX WARNING: the disk of node 1 is nearly full: 900 MiB are free (9 %) |";
@@ -282,7 +285,7 @@ mod tests {
                 view(3, [true; 3], vec![group(1, Some(1), 2, 50)]),
             ])
         };
-        assert_eq!(check_cluster(&views(), 20).verdict.status, Severity::Ok);
-        assert_eq!(check_cluster(&views(), 19).verdict.status, Severity::Warning);
+        assert_eq!(check_cluster(&views(), 20).verdict.status, CheckLevel::Ok);
+        assert_eq!(check_cluster(&views(), 19).verdict.status, CheckLevel::Warning);
     }
 }

@@ -5,7 +5,7 @@ use phalanx_formats::escape::escape_line;
 use phalanx_operator::books::{DiscardSurvey, discard_reasons, is_alarming, shown_name};
 
 use super::check::Finding;
-use super::verdict::Severity;
+use super::verdict::CheckLevel;
 
 /// Maximum number of queues and topics that the output names. Further ones are only counted.
 const NAMED_MAX: usize = 5;
@@ -20,7 +20,7 @@ pub(super) fn add_discards(finding: &mut Finding, discards: &DiscardSurvey, expe
         // In plugin output, `|` would start the performance data.
         let text = escape_line(&text).replace('|', "\\x7c");
         if books.ends.iter().any(warns) {
-            finding.add(Severity::Warning, text);
+            finding.add(CheckLevel::Warning, text);
         } else {
             finding.note(text);
         }
@@ -35,6 +35,6 @@ pub(super) fn add_discards(finding: &mut Finding, discards: &DiscardSurvey, expe
         finding.note("discards are not counted below feature level 10".to_owned());
     }
     if discards.is_partial {
-        finding.add(Severity::Warning, "not all discards could be checked".to_owned());
+        finding.add(CheckLevel::Warning, "not all discards could be checked".to_owned());
     }
 }

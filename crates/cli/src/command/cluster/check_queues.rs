@@ -16,7 +16,7 @@ use phalanx_proto::v1::ListQueueStatsRequest;
 use super::check::Finding;
 use super::check_background::{BackgroundReport, find_background_problems};
 use super::check_discards::add_discards;
-use super::verdict::Severity;
+use super::verdict::CheckLevel;
 use crate::args::CheckQueuesArgs;
 use crate::object_kinds::{Kinds, Listing, title};
 use crate::terminal::output::thousands;
@@ -87,7 +87,7 @@ pub(super) async fn check_queues(client: &Client, args: &CheckQueuesArgs) -> Res
     metrics.extend((discarded > 0).then_some(("discarded", discarded)));
     let mut finding = Finding::new("no queue is in trouble".to_owned(), metrics);
     for shard in &page.missing_shards {
-        finding.add(Severity::Critical, format!("no answer for the queues of shard {shard}"));
+        finding.add(CheckLevel::Critical, format!("no answer for the queues of shard {shard}"));
     }
     add_warnings(&mut finding, &report, background, in_trouble);
     add_discards(&mut finding, &discards, &args.expected_discards);
@@ -109,7 +109,7 @@ fn add_warnings(finding: &mut Finding, report: &HealthReport, background: Backgr
     }
     warnings.extend(report.gaps.first().map(|gap| format!("not all could be checked: {gap}")));
     for warning in warnings {
-        finding.add(Severity::Warning, for_monitors(&warning));
+        finding.add(CheckLevel::Warning, for_monitors(&warning));
     }
     // A healthy namespace with very many topics must not warn.
     if let Some(gap) = background.gap {
@@ -134,7 +134,7 @@ pub(super) async fn note_stalled_objects(client: &Client, finding: &mut Finding)
     };
     listing
         .objects
-        .retain(|object| object.trouble.as_ref().is_some_and(|one| one.harm == objects::Severity::Stalled));
+        .retain(|object| object.trouble.as_ref().is_some_and(|one| one.harm == objects::CheckLevel::Stalled));
     if let Some(Object { id, trouble: Some(trouble), .. }) = listing.objects.first() {
         let count = listing.objects.len();
         let note = format!("stalled objects: {count}; in {}, {} {}", id.namespace, title(id), trouble.text);

@@ -8,7 +8,7 @@ use phalanx_proto::health::STANDBY_LAG_MS_MAX;
 use serde_json::{Value, json};
 
 use super::check::Finding;
-use super::verdict::Severity;
+use super::verdict::CheckLevel;
 use super::{POLL_PAUSE, group_name, node_list, report_progress};
 use crate::args::CommonArgs;
 use crate::command::client_builder;
@@ -56,10 +56,10 @@ fn check_region(standbys: &Standbys) -> Finding {
             Some(lag) if millis(lag) > STANDBY_LAG_MS_MAX => format!("is {} behind", duration(millis(lag))),
             Some(_) => continue,
         };
-        finding.add(Severity::Warning, format!("standby {} {what}", node.node));
+        finding.add(CheckLevel::Warning, format!("standby {} {what}", node.node));
     }
     for problem in &standbys.problems {
-        finding.add(Severity::Warning, escape_line(problem).replace('|', "/"));
+        finding.add(CheckLevel::Warning, escape_line(problem).replace('|', "/"));
     }
     finding
 }

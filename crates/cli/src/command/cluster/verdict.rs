@@ -3,10 +3,10 @@
 use phalanx_operator::cluster::{ClusterTrouble, ClusterView};
 use serde::Serialize;
 
-/// Severity. Its number is the exit status of `check`.
+/// How severe a problem is. Its number is the exit status of `check`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Severity {
+pub enum CheckLevel {
     #[default]
     Ok = 0,
     Warning = 1,
@@ -14,7 +14,7 @@ pub enum Severity {
     Unknown = 3,
 }
 
-impl Severity {
+impl CheckLevel {
     /// The name that is printed.
     pub fn name(self) -> &'static str {
         match self {
@@ -29,13 +29,13 @@ impl Severity {
 /// A list of problems, the worst first, and the highest severity among them.
 #[derive(Debug, Default, Serialize)]
 pub struct Verdict {
-    pub status: Severity,
-    problems: Vec<Problem>,
+    pub status: CheckLevel,
+    problems: Vec<VerdictLine>,
 }
 
 #[derive(Debug, Serialize)]
-struct Problem {
-    level: Severity,
+struct VerdictLine {
+    level: CheckLevel,
     what: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     kind: Option<&'static str>,
@@ -50,8 +50,8 @@ impl Verdict {
     pub fn of(cluster: &ClusterView) -> Self {
         let mut verdict = Self::default();
         for trouble in cluster.troubles() {
-            verdict.insert(Problem {
-                level: if trouble.is_critical() { Severity::Critical } else { Severity::Warning },
+            verdict.insert(VerdictLine {
+                level: if trouble.is_critical() { CheckLevel::Critical } else { CheckLevel::Warning },
                 what: one_line(&trouble),
                 kind: Some(trouble.kind()),
                 node: trouble.node(),
@@ -62,8 +62,8 @@ impl Verdict {
     }
 
     /// Adds a problem that only this command looks for.
-    pub fn add(&mut self, level: Severity, what: String) {
-        self.insert(Problem { level, what, kind: None, node: None, groups: Vec::new() });
+    pub fn add(&mut self, level: CheckLevel, what: String) {
+        self.insert(VerdictLine { level, what, kind: None, node: None, groups: Vec::new() });
     }
 
     /// All problems in one line; `None` if there is none.
@@ -78,7 +78,7 @@ impl Verdict {
         format!("health: {}{problems}", self.status.name())
     }
 
-    fn insert(&mut self, problem: Problem) {
+    fn insert(&mut self, problem: VerdictLine) {
         self.status = self.status.max(problem.level);
         let place = self.problems.partition_point(|earlier| earlier.level >= problem.level);
         self.problems.insert(place, problem);

@@ -15,7 +15,7 @@ use serde::Serialize;
 
 use super::sample::Sample;
 use crate::args::TopOrder;
-use crate::command::cluster::verdict::{Severity, Verdict};
+use crate::command::cluster::verdict::{CheckLevel, Verdict};
 use crate::terminal::output::{duration, millis, thousands};
 
 /// Contents of the screen, and the document of `--once --output json`.
@@ -146,7 +146,7 @@ impl Screen {
         let [head, health, nodes, groups, queues, last] = Layout::vertical(parts).areas(frame.area());
         frame.render_widget(line(&self.head()).style(Style::new().add_modifier(Modifier::BOLD)), head);
         frame.render_widget(
-            line(&self.health.line()).style(highlight(self.health.status > Severity::Ok)),
+            line(&self.health.line()).style(highlight(self.health.status > CheckLevel::Ok)),
             health,
         );
         self.draw_nodes(frame, nodes);
