@@ -25,7 +25,7 @@ pub struct Message {
     pub body: Bytes,
     /// Application-defined headers. Subscription filters can match on them.
     pub headers: BTreeMap<String, Bytes>,
-    /// The media type of the body, such as `application/json`. It is not validated.
+    /// The media type of the body, such as `application/json`. Only its length is checked.
     pub content_type: String,
     /// The ordering key, or empty for none. Messages with the same key form an ordering group: they are
     /// settled in order, and only one consumer at a time has messages of the group in flight.

@@ -14,10 +14,11 @@ use crate::client::{Client, messages_client};
 use crate::error::Error;
 use crate::router::QueueKey;
 
-/// Maximum number of cached queue uids. A commit or guarded send to an uncached queue costs one extra call.
+/// Maximum number of cached queue uids. A commit, guarded send or single-attempt send to an uncached queue
+/// costs one extra call.
 const HOMES_MAX: usize = 32_768;
 
-/// A cache of the queue uids that earlier commits and guarded sends have seen.
+/// A cache of the queue uids that earlier commits, guarded sends and single-attempt sends have seen.
 #[derive(Default)]
 pub(crate) struct HomeUids(RwLock<BTreeMap<QueueKey, u64>>);
 

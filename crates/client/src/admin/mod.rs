@@ -118,11 +118,11 @@ impl Admin {
         Self { client, only_uid: None }
     }
 
-    /// Returns a handle that acts only on the resource with this uid. Use it when you have shown a queue to a
-    /// user and then act on their confirmation.
+    /// Returns a handle whose updates, purges, deletions and selection jobs apply only to the resource with
+    /// this uid. Use it when you have shown a queue to a user and then act on their confirmation.
     ///
-    /// If the queue has been recreated in the meantime, updates, purges, deletions and selection jobs fail
-    /// with [`Error::QueueGone`] and change nothing.
+    /// If the queue has been recreated in the meantime, these calls fail with [`Error::QueueGone`] and change
+    /// nothing.
     ///
     /// ```
     /// # phalanx_memory::example(async |client| {

@@ -190,7 +190,8 @@ impl EncodedStream {
     /// after [`StreamEvent::Interrupted`].
     ///
     /// The deliveries whose leases have survived arrive again unchanged, and use credit again. Returns
-    /// `false` and does nothing if the queue is partitioned, or if later deliveries were released.
+    /// `false` and does nothing if the queue is partitioned, if later deliveries were released, or if the
+    /// stream has already reconnected.
     #[must_use]
     pub fn rewind(&mut self, first_token: u64, last_token: u64) -> bool {
         let Streams::Queue(stream) = &mut self.streams else { return false };

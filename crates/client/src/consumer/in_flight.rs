@@ -102,7 +102,7 @@ impl InFlight {
                 lease.abandon();
                 continue;
             }
-            // Time in the buffer does not count towards `max_processing`.
+            // `max_processing` starts again when the application takes the delivery.
             if let Some(entry) = state.in_flight.get_mut(&lease.token) {
                 entry.extend_until = self.max_processing.map(|max| now + max);
             }

@@ -56,7 +56,8 @@ impl Client {
         if request_message.reply_to.is_empty() {
             return Ok(());
         }
-        // If the request is processed twice, the reply queue drops the second reply as a duplicate.
+        // If the request is processed twice, the reply queue drops the second reply as a duplicate, provided
+        // that it arrives within the deduplication window.
         let id = format!("{}#{}", request_message.correlation_id, request.sequence());
         let reply = reply.correlation_id(request_message.correlation_id.clone()).deduplication_id(id);
         match self.send(&request_message.reply_to, [reply]).await {
