@@ -189,7 +189,8 @@ pub enum SettleResult {
     Acked,
     /// Returned to its position in the queue, or parked.
     Nacked,
-    /// Rejected permanently: dead-lettered, or dropped if the queue has no dead-letter target.
+    /// Rejected permanently: dead-lettered, or dropped if the queue has no dead-letter target for rejected
+    /// messages.
     Rejected,
     /// The lease now ends at this machine time, ms.
     Extended(TimestampMs),

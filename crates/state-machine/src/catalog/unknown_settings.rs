@@ -123,7 +123,8 @@ fn without_derived(settings: &QueueSettings) -> QueueSettings {
     }
 }
 
-/// Whether a gateway created this row. Queues of SQS and partitions of Kafka may have no annotation.
+/// Whether this row looks like a gateway's. Queues of SQS and partitions of Kafka may have no annotation, so
+/// names and settings count too, and a native row can match.
 fn is_of_gateway(row: &QueueEntry) -> bool {
     let is_partition = row.kind() == QueueKind::Topic
         && row.name.rsplit_once('~').is_some_and(|(_, number)| number.parse::<u32>().is_ok());

@@ -49,16 +49,16 @@ impl Access {
 /// Limits of a principal on each node, or of a namespace in the cluster. 0: no limit. Stored.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct Quota {
-    /// Principals only: open connections.
+    /// Principals and roles only: open connections.
     #[prost(uint64, tag = "1")]
     pub connections: u64,
-    /// Principals only: concurrent calls; a stream counts as one.
+    /// Principals and roles only: concurrent calls; a stream counts as one.
     #[prost(uint64, tag = "2")]
     pub calls: u64,
-    /// Principals only: bytes that it sends per second.
+    /// Principals and roles only: bytes sent per second.
     #[prost(uint64, tag = "3")]
     pub bytes_per_second: u64,
-    /// Principals only: messages in flight.
+    /// Principals and roles only: messages in flight.
     #[prost(uint64, tag = "4")]
     pub unacked: u64,
     /// Namespaces only: queues, topics, subscriptions and bindings together.
