@@ -99,8 +99,8 @@ impl SavedQueues {
     }
 }
 
-/// Fails if a queue was deleted or moved since the catalog was saved, because the second read may have missed
-/// it.
+/// Fails if a queue that the second read has not seen was deleted or moved since the catalog was saved. That
+/// read may have missed its transfers.
 async fn check_all_were_seen(source: &dyn GroupReader, mut unseen: Restored<'_>) -> Result<(), Status> {
     // Temporary queues come and go all the time, and their messages go with them.
     unseen.retain(|_, entry| !entry.settings.auto_delete && !entry.settings.exclusive);

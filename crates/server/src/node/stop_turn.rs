@@ -21,7 +21,8 @@ const RETRY_PAUSE: Duration = Duration::from_millis(300);
 const RETRY_STAGGER: Duration = Duration::from_millis(70);
 
 impl RunningNode {
-    /// Keeps serving until every group has a quorum without this node. Its peers then treat it as stopping.
+    /// Keeps serving until no group needs this node for its quorum. Its peers then treat it as stopping.
+    /// Groups that have no quorum anyway, or fewer than three voters, are not waited for.
     pub fn wait_for_turn_to_stop(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             let state = self.state();

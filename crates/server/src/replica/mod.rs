@@ -131,8 +131,8 @@ impl Replica {
     }
 
     /// Waits, for at most `LOGGED_ENTRIES_WAIT`, until the entries that are currently in the log have been
-    /// applied. A former leader calls this after a leadership transfer: it learns from the new leader which
-    /// of its last entries are committed.
+    /// applied. After a leadership transfer, a former leader learns from the new one which of its last
+    /// entries are committed.
     pub async fn wait_for_logged_entries(&self) {
         let last_index = self.group.status().last_index;
         let applied = self.wait_until(|machine| (machine.applied_index() >= last_index).then_some(()));

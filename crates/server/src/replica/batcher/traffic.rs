@@ -7,8 +7,8 @@ use phalanx_state_machine::reply::{Reply, SettleResult};
 
 use crate::platform::histogram::Histogram;
 
-/// Totals since the node started. A retry that the state machine recognises is not confirmed or delivered a
-/// second time.
+/// Totals since the node started. A retry that the state machine recognises does not count as confirmed or
+/// delivered a second time.
 #[derive(Debug, Default)]
 pub struct Traffic {
     /// Messages that were proposed.

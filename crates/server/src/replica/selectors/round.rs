@@ -1,7 +1,7 @@
 //! Distributes the known matches among the searches of a queue.
 //!
-//! A round runs within one read of the state machine, and does no I/O. Streams are served first, then drains,
-//! receives and listings. The result is a [`Plan`], which the task carries out.
+//! A round runs within one read of the state machine, and does no I/O. Streams are served first, and then the
+//! other searches in order of arrival. The result is a [`Plan`], which the task carries out.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -174,8 +174,8 @@ impl Scan {
 
     async fn examine(&mut self, messages: &[ScannedMessage]) {
         for message in messages {
-            // Yield now and then, so that a long page does not block the runtime's thread.
             self.matches.set(message.priority, message.sequence, self.selector.matches(message));
+            // Yield now and then, so that a long page does not block the runtime's thread.
             tokio::task::coop::consume_budget().await;
         }
     }
