@@ -216,8 +216,6 @@ impl Queue {
         send: &Send,
         now: ApplyTime,
     ) -> Result<SendPlan, Rejection> {
-        // This queue is only the outbox of a transaction. The leader transfers the messages to the other
-        // shard.
         if send.outbox_target != 0 {
             return Err(Rejection::Invalid("a topic is no outbox".into()));
         }
@@ -421,6 +419,8 @@ impl Queue {
                 ranked_end = sequence + 1;
             }
         }
+        // This queue is only the outbox of a transaction. The leader transfers the messages to the other
+        // shard.
         if send.outbox_target != 0 {
             let target = send.outbox_target;
             let reason = LeaveReason::Sent;

@@ -5,7 +5,7 @@
 //! receipt. A stream is ordered, so one token (`confirmed_through`) says how far the client has got, and all
 //! later leases can end early.
 //!
-//! A client that has never extended a lease may not send receipts at all, so it keeps every lease.
+//! A client that has never extended a lease might send no receipts at all, so it keeps every lease.
 
 use crate::command::{SettleAction, SettleItem};
 use crate::ids::{TimestampMs, Token};

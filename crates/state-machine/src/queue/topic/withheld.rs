@@ -3,8 +3,8 @@
 //!
 //! Filters are evaluated when a message is appended, because its payload may leave memory afterwards. So a
 //! subscription has a bit for each withheld message that it matches, and holds that message, but does not
-//! count it as waiting. When the transaction ends, the messages are *released* in order, a bounded number in
-//! each entry.
+//! count it as waiting. Once no open transaction starts at or before them, the messages are *released* in
+//! order, a bounded number in each entry.
 //!
 //! Invariant: no subscription has a cursor while anything is withheld, or before a message of a transaction.
 

@@ -1,7 +1,8 @@
 //! Writes the checkpoint rows of a queue's idempotency state.
 //!
-//! Results and ids are stored in *runs* of consecutive numbers, one row for each. They are only appended and
-//! evicted in order, so a checkpoint deletes the oldest runs, writes the newest, and leaves the rest alone.
+//! Results and ids are stored in *runs* of consecutive numbers, one row for each. They are appended and
+//! evicted in order, so a checkpoint deletes the oldest runs and writes the newest. It rewrites the runs in
+//! between only after `IdWindow::shorten` has changed their times.
 
 use phalanx_canary::Canary;
 

@@ -141,8 +141,8 @@ impl Messages {
         Some(lease)
     }
 
-    /// Ends a lease and marks its message as overtaken, so that it does not block its group. The caller then
-    /// parks it or moves it to the outbox.
+    /// Ends a lease and unlinks its message from its chain, so that it does not block its group. The caller
+    /// then parks it or moves it to the outbox, which marks its slot as overtaken.
     pub(super) fn unlink_leased(
         &mut self,
         consumers: &mut Consumers,

@@ -290,8 +290,8 @@ impl Messages {
         self.table.evictable_from = 0;
     }
 
-    /// Takes all messages out in constant time, and removes their leases. `may_come_again` says that their
-    /// sequences may be used again, because a subscription can seek back.
+    /// Takes all messages out, and removes their leases. `may_come_again` says that their sequences may be
+    /// used again, because a subscription can seek back.
     pub(in crate::queue) fn take_all(&mut self, consumers: &mut Consumers, may_come_again: bool) -> Self {
         consumers.clear_leases();
         self.leases.clear();

@@ -1,8 +1,9 @@
 //! *Parked* messages stay in the queue, but are not delivered until they are redriven or requested by
 //! sequence.
 //!
-//! A message is parked when a consumer defers it, when it has used up its attempts and is not dead-lettered,
-//! when its body is lost, or when its target cannot accept it.
+//! A message is parked when a consumer defers it or keeps it for an operator, when it has used up its
+//! attempts and is not dead-lettered, when its body is lost, when its target was deleted, or when it was
+//! dead-lettered too often in a row.
 
 use std::collections::BTreeSet;
 
