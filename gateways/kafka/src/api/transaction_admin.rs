@@ -18,7 +18,7 @@ use crate::error::Refusal;
 use crate::feature_level::MARKERS_LEVEL;
 use crate::topics::pattern::compile;
 
-/// Once a `DescribeProducers` response has this many producers, the remaining partitions get an error.
+/// Once a `DescribeProducers` response has more producers than this, the remaining partitions get an error.
 const PRODUCERS_MAX: usize = 1_000_000;
 
 fn may_describe(session: &Session, transactional_id: &str) -> bool {

@@ -122,7 +122,8 @@ impl Session {
     }
 
     /// Whether a rule denies `manage` on any of `names`. This needs its own check: reading configs is part of
-    /// `manage`, but a rule for `*` also covers the synthetic name of that operation.
+    /// `manage`, but a rule for `*` also covers the synthetic name of that operation. It is always `false`
+    /// while the cluster is known to be below the feature level that has ACLs for operations.
     async fn is_managing_denied(&self, names: &[String]) -> bool {
         let namespace = &self.gateway.settings.namespace;
         let is_denied = names.iter().any(|name| {
