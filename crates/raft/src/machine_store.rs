@@ -138,7 +138,8 @@ impl MachineStore {
         let _ = self.inner.leadership.set(leadership);
     }
 
-    /// True unless this replica leads. A follower delivers nothing, so it needs no payloads in memory.
+    /// True if the group runs and this replica does not lead it. A follower delivers nothing, so it needs no
+    /// payloads in memory.
     fn is_follower(&self) -> bool {
         self.inner.leadership.get().is_some_and(|leadership| !leadership.borrow().is_leader)
     }

@@ -205,8 +205,9 @@ impl CheckpointStore {
     /// Writes the changes that `take` returns as a checkpoint, and calls `done` once it is durable. Returns
     /// `None` if `take` has nothing to write.
     ///
-    /// A full disk is retried. Corruption suspends checkpoints, and any other failure stops the process. This
-    /// future is not cancel safe: dropping it loses the changes.
+    /// On a full disk, it retries if `waits_for_space` is set, and otherwise returns the error. Corruption
+    /// suspends checkpoints, and any other failure stops the process. This future is not cancel safe:
+    /// dropping it loses the changes.
     pub(crate) async fn write_checkpoint(
         &self,
         _turn: &WriteTurn,

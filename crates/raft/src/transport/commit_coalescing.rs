@@ -85,8 +85,8 @@ impl LastReport {
     fn may_withhold(&mut self, request: &Request) -> bool {
         let now = Instant::now();
         self.bytes_since += request.entries.iter().map(batch_bytes).sum::<usize>();
-        // The commit of its last entry will cause another request. If its entries are already committed, none
-        // may follow.
+        // The commit of its last entry will cause another request. If its entries are already committed,
+        // there may be no further request.
         let is_followed = request.entries.last().map(|entry| entry.log_id) > request.leader_commit;
         if is_followed && now < self.at + SHARD_DELAY && self.bytes_since <= WITHHELD_BYTES_MAX {
             return true;

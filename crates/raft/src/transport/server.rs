@@ -35,8 +35,8 @@ use crate::types::{Types, Vote};
 const HEARTBEATS_MAX: usize = 8192;
 /// The timeout for a group to handle a heartbeat. By then, the sender has long since timed out.
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(1);
-/// How often a full WAL is polled for space before the append stream is closed. The sender then opens a new
-/// stream.
+/// How many times a full WAL is polled for space before the append stream is closed. The sender then opens a
+/// new stream.
 const LOG_SPACE_CHECKS_MAX: u32 = 20;
 /// The pause between two polls of a full WAL.
 const LOG_SPACE_PAUSE: Duration = Duration::from_millis(100);

@@ -1,8 +1,7 @@
 //! Maps checkpoint rows to the engine's key-value pairs. A long row is split into *pieces*, each stored as
 //! one pair with its own checksum, and is joined again when it is read.
 //!
-//! Every function takes a *generation*, the key prefix of one complete set of a replica's rows, either
-//! directly or through a manifest.
+//! Each row belongs to a *generation*, the key prefix of one complete set of a replica's rows.
 //!
 //! Invariant: the manifest's totals (rows, bytes, digest) are updated for each pair that goes into a batch.
 

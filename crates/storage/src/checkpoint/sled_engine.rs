@@ -39,9 +39,9 @@ const _: () = assert!(LEAF_ITEMS_MAX * super::frame::PIECE_BYTES_MAX < SEGMENT_B
 /// has 256 parts, and a part checks its size only after 64 accesses. Large rows would fill it far beyond its
 /// limit before that; with these reads, a leaf of 16 large rows reaches the 64.
 const LARGE_ROW_BYTES: usize = 4 * 1024;
-/// How often each large row is read back after a write. [`LARGE_ROW_BYTES`] gives the reason.
+/// How many times each large row is read back after a write. [`LARGE_ROW_BYTES`] gives the reason.
 const LARGE_ROW_READS: usize = 4;
-/// How often opening a store is retried: one that was just closed may still hold its lock.
+/// How many times opening a store is retried: one that was just closed may still hold its lock.
 const OPEN_RETRIES_MAX: u32 = 50;
 /// The pause before each retry.
 const OPEN_PAUSE: std::time::Duration = std::time::Duration::from_millis(100);

@@ -2,8 +2,8 @@
 //! A file's number, its *slot*, never changes.
 //!
 //! A file is filled with zeros under the extension `.new`, synced, renamed, and used only once the inventory
-//! lists it. So a short file under its final name is always corruption. Overwriting such a file in place
-//! needs no metadata sync, which makes commits faster.
+//! lists it. So a short file under its final name is always corruption. Overwriting a zero-filled file in
+//! place needs no metadata sync, which makes commits faster.
 //!
 //! Two slots are kept free: one for control records when there is no space for entries, and one for the
 //! segment that recovery starts after a restart.

@@ -182,8 +182,8 @@ impl Replay {
         }
     }
 
-    /// Replays one batch. A torn batch was never acknowledged, so its replay just stops at the first bad
-    /// record.
+    /// Replays one batch. A bad last batch that nothing follows counts as torn (`is_torn`), and its replay
+    /// just stops at the first bad record.
     fn replay_batch(
         &mut self,
         segment: &ReplayedSegment<'_>,
