@@ -30,9 +30,9 @@ use crate::terminal::output::{self, EXIT_FAILED, Failure, Outcome};
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// The version with what tells its builds apart; see `build.rs`.
-const VERSION: &str = env!("PHALANX_VERSION");
 /// The version, with a suffix that identifies the build; see `build.rs`.
+const VERSION: &str = env!("PHALANX_VERSION");
+/// tokio reads its number of worker threads from this variable.
 const WORKERS_VARIABLE: &str = "TOKIO_WORKER_THREADS";
 /// Each worker costs memory, and a test suite may start a `dev` for each core.
 const DEV_WORKERS_MAX: usize = 2;

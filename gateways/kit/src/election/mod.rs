@@ -52,7 +52,7 @@ pub struct ElectionState {
     pub winner: Option<String>,
 }
 
-/// ElectionState that ignore short absences.
+/// An election state that ignores short absences.
 struct SteadyElectionState {
     known: ElectionState,
     /// Polls in a row that have missed a candidate or the winner.
@@ -125,7 +125,7 @@ impl Election {
     }
 
     /// Reports the state to a candidate that has resigned, from when the others have noticed that. Its
-    /// own name is empty in them. Never returns.
+    /// own name is empty in that state. Never returns.
     pub async fn watch_after_resigning(&self, report: impl FnMut(&ElectionState)) {
         sleep(POLL_PAUSE * POLLS_UNTIL_GONE).await;
         self.poll("", report).await;

@@ -18,7 +18,8 @@ const READ_PAGE: u32 = 1_000;
 /// The page that a caller asks for.
 pub(super) struct Page {
     count: usize,
-    /// Whether another page follows. If the request gives no page size, there is one page and no token.
+    /// Whether the response may carry a token for a next page. That is so only if the request gives a page
+    /// size.
     has_next: bool,
     position: Position,
 }
