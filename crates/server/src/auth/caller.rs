@@ -18,7 +18,8 @@ use crate::status;
 pub const HOP_HEADER: &str = "phalanx-hop";
 /// The metadata key for the principal that the forwarding node has authenticated.
 pub const PRINCIPAL_HEADER: &str = "phalanx-principal";
-/// The deadline of a unary call whose caller has set none, and the maximum of any other.
+/// The deadline of a unary call whose caller has set none, and the maximum of any other. Calls that may wait,
+/// such as `Receive` and `WaitForRecords`, have their own limits.
 pub const UNARY_DEADLINE_DEFAULT: Duration = Duration::from_secs(15);
 
 /// Where a service is mounted.

@@ -50,7 +50,8 @@ impl ClientCalls {
         names.zip(&self.errors).map(|(name, count)| (name, count.load(Ordering::Relaxed)))
     }
 
-    /// Records how long a call took until its response, or until its stream began. Long polls are ignored.
+    /// Records how long a call took until its response, or until its stream began. `Receive` and
+    /// `WaitForRecords` are never recorded, because they may wait for messages.
     pub(crate) fn record_duration(&self, path: &str, duration: Duration) {
         if path == authorize::RECEIVE.path || path == authorize::WAIT_FOR_RECORDS.path {
             return;

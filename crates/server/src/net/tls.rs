@@ -82,7 +82,7 @@ pub enum ListenerKind {
     Peers,
     /// The listener for health checks and metrics.
     Admin,
-    /// A gateway's listener for a protocol on HTTP.
+    /// A gateway's listener for a protocol on HTTP, or the console's if it has no certificate of its own.
     Gateway,
     /// A gateway's listener for a protocol other than HTTP, whose clients may authenticate with a
     /// certificate.

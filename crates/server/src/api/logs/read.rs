@@ -1,8 +1,8 @@
 //! The reads of a topic's log: `Logs.Fetch` by offset, `FindOffset` by time, and `ReadLatest` by key.
 //!
-//! They run on the leader and write nothing. Each selects messages under the state machine's lock, and reads
-//! their payloads afterwards, so a message may be removed in between. Payloads are returned as they are
-//! stored, without being decoded.
+//! They run on the leader and write nothing. `Fetch` and `ReadLatest` select messages under the state
+//! machine's lock, and read their payloads afterwards, so a message may be removed in between. Payloads are
+//! returned as they are stored, without being decoded.
 
 use bytes::Bytes;
 use phalanx_proto::v1;

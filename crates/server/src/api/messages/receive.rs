@@ -318,8 +318,9 @@ async fn build_response(
 }
 
 /// Reserves memory for the response. The leases are running meanwhile, so this waits for only half of their
-/// remaining time or of the call's. At the timeout it releases the messages, which costs them no attempt, and
-/// fails with `OVERLOADED`.
+/// remaining time, but at least `MEMORY_WAIT_MIN`, and never for more than half of the call's. At the timeout
+/// it releases the messages, which costs them no attempt, and fails with `OVERLOADED`. Auto-acknowledged
+/// messages are delivered anyway.
 async fn wait_for_memory(
     local: &LocalQueue,
     params: &ReceiveParams,

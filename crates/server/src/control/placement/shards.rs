@@ -80,8 +80,8 @@ async fn run_as_leader(state: &NodeState) {
     }
 }
 
-/// Whether shards may be added automatically. They cannot be removed, so every node has a veto:
-/// `cluster.shards` may be set in only one node's configuration.
+/// Whether shards may be added automatically. They cannot be removed, so every node has a veto. The operator
+/// might have set `cluster.shards` in the configuration of just one node.
 fn may_add_automatically(state: &NodeState) -> bool {
     let is_member = |node| {
         let life = state.catalog().group.read(|machine| Some(machine.catalog_state()?.node(node)?.state()));

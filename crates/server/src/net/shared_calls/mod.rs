@@ -58,7 +58,7 @@ struct Running {
 }
 
 impl SharedCalls {
-    /// Creates the streams to the peer behind `channel`.
+    /// Prepares for calls to the peer behind `channel`. No stream is opened yet.
     #[must_use]
     pub fn new(channel: Channel) -> Self {
         Self { channel, receives: Mutex::default(), writes: Mutex::default() }
