@@ -164,7 +164,7 @@ pub struct TopicSettings {
     /// How long messages are retained, even if all subscriptions have settled them. Default: no time limit if
     /// `retain_bytes` is set, and otherwise no retention.
     pub retain: Option<Duration>,
-    /// How many payload bytes of the latest messages are retained. Default: 8 GiB if `retain` is set.
+    /// The maximum total size of the retained messages, including headers. Default: 8 GiB if `retain` is set.
     pub retain_bytes: Option<u64>,
     /// Enables log compaction, which keeps the latest message of each ordering key. A message without a body
     /// is a tombstone that deletes its key. It cannot be turned off. An update that also sets the time for

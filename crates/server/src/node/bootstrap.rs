@@ -380,7 +380,7 @@ impl Bootstrapper {
             if round.is_multiple_of(ROUNDS_PER_LOG_LINE) {
                 tracing::error!(
                     node = asked,
-                    "this node was wiped during the first start of the cluster; nothing was stored yet: wipe \
+                    "a peer was wiped during the first start of the cluster; nothing was stored yet: wipe \
                      all nodes and start again"
                 );
             }

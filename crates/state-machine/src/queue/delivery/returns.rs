@@ -57,7 +57,7 @@ impl Queue {
     }
 
     /// Ends a lease whose message the consumer rejected. The message is dead-lettered, or dropped if there is
-    /// no target.
+    /// no target for that reason.
     pub(in crate::queue) fn end_and_reject(&mut self, token: Token, now_ms: TimestampMs, level: u32) {
         self.totals.rejected += 1;
         match self.dead_letter_target(LeaveReason::Rejected) {
