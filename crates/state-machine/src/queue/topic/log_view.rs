@@ -155,11 +155,11 @@ impl LogView<'_> {
 
     /// The time for which a reader may be kept waiting at this message, ms.
     ///
-    /// A reader that has passed a share of the retained messages may wait until its message has used that
-    /// share of half the retention time. If it can read all retained messages within the retention time, it
-    /// then still reaches each later one before that expires, even if all were written at once. The slack
-    /// also ends when the message will have used half of the limit on size or count. A compacted topic has
-    /// none, because a late reader may miss tombstones.
+    /// A reader that has passed a share of the retained messages, and of their records, may wait until its
+    /// message has used that share of half the retention time. If it can read all retained messages within
+    /// the retention time, it then still reaches each later one before that expires, even if all were written
+    /// at once. A topic that drops messages at a limit on size or count has no slack. Nor has a compacted
+    /// topic, because a late reader may miss tombstones.
     #[must_use]
     pub fn retention_slack_ms(self, sequence: Sequence, now_ms: TimestampMs) -> u64 {
         if self.is_compact() { 0 } else { self.topic.retention_slack_ms(sequence, now_ms) }

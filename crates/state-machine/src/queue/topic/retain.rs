@@ -92,25 +92,29 @@ impl Queue {
                 || (is_partition && count >= RETAINED_FULL_MESSAGES))
     }
 
-    /// See `LogView::retention_slack_ms`. Messages count with the mean size, so this takes constant
-    /// time.
+    /// See `LogView::retention_slack_ms`.
     pub(super) fn retention_slack_ms(&self, sequence: Sequence, now_ms: TimestampMs) -> u64 {
         let Some(retained) = self.topic().map(|topic| topic.retained) else { return 0 };
         let Some(slot) = self.messages.get(sequence).filter(|_| sequence >= retained.from) else { return 0 };
         let settings = self.settings();
-        let age_ms = now_ms.saturating_sub(self.retained_since(sequence, &slot));
-        let older_count = sequence - retained.from;
-        let newer_count = self.messages.next_sequence() - sequence;
-        let newer_bytes = newer_count.saturating_mul(retained.bytes / retained.count.max(1));
-        let by_time_ms = match settings.retain_ms {
-            0 => u64::MAX,
-            retain_ms => scale(retain_ms / 2, older_count, older_count + newer_count).saturating_sub(age_ms),
+        // A burst of writes can reach a limit on size or count at any time. Only the highest limits are safe,
+        // because the topic then rejects the writes.
+        if settings.retain_bytes != BYTES_MAX || settings.length_max != LENGTH_MAX {
+            return 0;
+        }
+        if settings.retain_ms == 0 {
+            return u64::MAX;
+        }
+        let share_ms = |first: u64, position: u64, end: u64| {
+            scale(settings.retain_ms / 2, position.saturating_sub(first), end.saturating_sub(first))
         };
-        // The topic is assumed to keep growing as it has since this message.
-        let until_half_ms = |used: u64, limit: u64| scale(age_ms, (limit / 2).saturating_sub(used), used);
-        by_time_ms
-            .min(until_half_ms(newer_count, settings.length_max))
-            .min(until_half_ms(newer_bytes, settings.retain_bytes))
+        let bounds = self.log_bounds();
+        let offset = self.messages.span_of(sequence).offset(sequence);
+        // Some readers take a fixed time for each message, and others for each of its records.
+        let by_messages_ms = share_ms(retained.from, sequence, self.messages.next_sequence());
+        let by_records_ms = share_ms(bounds.first_offset, offset, bounds.end_offset);
+        let age_ms = now_ms.saturating_sub(self.retained_since(sequence, &slot));
+        by_messages_ms.min(by_records_ms).saturating_sub(age_ms)
     }
 
     /// The time from which the retention of a message counts.

@@ -7,8 +7,8 @@ use phalanx_state_machine::command::{
 use phalanx_state_machine::feature_level::{IGNORED_LIMITS_LEVEL, OFFSETS_LEVEL};
 use phalanx_state_machine::invariants;
 use phalanx_state_machine::limits::{
-    APPEND_BATCHES_MAX, FORGET_STEP_MS, MESSAGE_RECORDS_MAX, PRODUCER_IDLE_MS, PRODUCERS_PER_QUEUE_MAX,
-    REQUEST_WINDOW_MS, SEND_MESSAGES_MAX, TRIM_PER_ENTRY_MAX,
+    APPEND_BATCHES_MAX, BYTES_MAX, FORGET_STEP_MS, LENGTH_MAX, MESSAGE_RECORDS_MAX, PRODUCER_IDLE_MS,
+    PRODUCERS_PER_QUEUE_MAX, REQUEST_WINDOW_MS, SEND_MESSAGES_MAX, TRIM_PER_ENTRY_MAX,
 };
 use phalanx_state_machine::reply::{Appended, Effect, LogBounds, Rejection, Reply};
 use phalanx_state_machine::restore::Translator;
@@ -227,40 +227,51 @@ fn a_batch_ignores_the_limits_of_its_topic_only_from_its_level_on() {
     }
 }
 
-/// The slack of each of ten equal messages at this age.
-fn slacks_ms(settings: QueueSettings, age_ms: u64) -> Vec<u64> {
+/// A topic that drops messages only for their age.
+fn retained_for(retain_ms: u64) -> QueueSettings {
+    QueueSettings { retain_ms, retain_bytes: BYTES_MAX, length_max: LENGTH_MAX, ..QueueSettings::default() }
+}
+
+/// The slack of each message at this age. `counts` are their numbers of records.
+fn slacks_ms(settings: QueueSettings, counts: &[u32], age_ms: u64) -> Vec<u64> {
     let mut driver = with_topic(settings);
-    append(&mut driver, batch(&[1; 10])).unwrap();
+    append(&mut driver, batch(counts)).unwrap();
     let log = driver.machine.log_view(TOPIC).unwrap();
-    (1..=10).map(|sequence| log.retention_slack_ms(sequence, driver.now_ms + age_ms)).collect()
+    let sequences = 1..=counts.len() as u64;
+    sequences.map(|sequence| log.retention_slack_ms(sequence, driver.now_ms + age_ms)).collect()
 }
 
 #[test]
 fn the_slack_of_a_message_is_its_positions_share_of_half_the_retention_time() {
-    let by_time = || QueueSettings { retain_ms: 60_000, ..retained() };
     let expected = [0, 0, 0, 0, 2_000, 5_000, 8_000, 11_000, 14_000, 17_000];
-    assert_eq!(slacks_ms(by_time(), 10_000), expected);
-    assert_eq!(slacks_ms(by_time(), 30_000), [0; 10]);
+    assert_eq!(slacks_ms(retained_for(60_000), &[1; 10], 10_000), expected);
+    assert_eq!(slacks_ms(retained_for(60_000), &[1; 10], 30_000), [0; 10]);
 }
 
 #[test]
 fn a_reader_that_needs_the_whole_retention_time_for_a_bulk_load_can_use_any_slack() {
-    const MESSAGE_TIME_MS: u64 = 6_000;
-    let slacks_ms = slacks_ms(QueueSettings { retain_ms: 10 * MESSAGE_TIME_MS, ..retained() }, 1_000);
-    for (read, slack_ms) in (0..).zip(slacks_ms).filter(|(_, slack_ms)| *slack_ms > 0) {
-        assert!(1_000 + slack_ms + (10 - read) * MESSAGE_TIME_MS <= 10 * MESSAGE_TIME_MS, "{read}");
+    const RECORD_TIME_MS: u64 = 6_000;
+    for counts in [[1; 10], [1, 1, 1, 1, 1, 1, 1, 1, 50, 50], [50, 50, 1, 1, 1, 1, 1, 1, 1, 1]] {
+        let time_for = |counts: &[u32]| u64::from(counts.iter().sum::<u32>()) * RECORD_TIME_MS;
+        let retain_ms = time_for(&counts);
+        let slacks_ms = slacks_ms(retained_for(retain_ms), &counts, 1_000);
+        assert!(slacks_ms[9] > 0, "{counts:?}");
+        for (read, slack_ms) in slacks_ms.into_iter().enumerate().filter(|(_, slack_ms)| *slack_ms > 0) {
+            assert!(1_000 + slack_ms + time_for(&counts[read..]) <= retain_ms, "{counts:?}: {read}");
+        }
     }
 }
 
 #[test]
-fn the_slack_of_a_message_ends_when_it_will_have_used_half_of_the_limit_on_count_or_size() {
-    let expected = [0, 0, 0, 60, 140, 252, 420, 700, 1_260, 2_940];
-    assert_eq!(slacks_ms(QueueSettings { length_max: 16, ..retained() }, 420), expected);
-    let retain_bytes = 16 * message("", 1).payload.len() as u64;
-    assert_eq!(slacks_ms(QueueSettings { retain_bytes, ..retained() }, 420), expected);
+fn a_message_that_a_burst_of_writes_could_push_out_has_no_slack() {
+    let by_count = QueueSettings { length_max: 1_000_000, ..retained_for(0) };
+    let by_size = QueueSettings { retain_bytes: 1 << 40, ..retained_for(0) };
+    assert_eq!(slacks_ms(retained_for(0), &[1; 10], 1_000), [u64::MAX; 10]);
+    assert_eq!(slacks_ms(by_count, &[1; 10], 1_000), [0; 10]);
+    assert_eq!(slacks_ms(by_size, &[1; 10], 1_000), [0; 10]);
 }
 
 #[test]
 fn a_message_of_a_compacted_topic_has_no_slack() {
-    assert_eq!(slacks_ms(QueueSettings { compact: true, ..retained() }, 1_000), [0; 10]);
+    assert_eq!(slacks_ms(QueueSettings { compact: true, ..retained_for(0) }, &[1; 10], 1_000), [0; 10]);
 }
