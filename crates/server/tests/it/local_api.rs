@@ -12,6 +12,7 @@ use phalanx_proto::v1;
 use phalanx_proto::v1::messages_client::MessagesClient;
 use phalanx_server::LocalApi;
 use phalanx_server::status::{self, Reason};
+use phalanx_state_machine::limits::{BYTES_MAX, LENGTH_MAX};
 use serde_json::Value;
 use tonic::Code;
 
@@ -190,8 +191,13 @@ async fn only_a_shared_fetch_of_old_records_is_throttled_while_writers_wait() {
     let builder = Client::builder().addresses([cluster.client_address(1)]).go_to_leader(false);
     let builder = builder.connector(move |_| Channel::over(api.clone()));
     let local = builder.token(|| "name:user:administrator".to_owned()).connect().await.unwrap();
-    for (topic, retain_bytes) in [("old", 1 << 30), ("busy", 1 << 20)] {
-        let settings = TopicSettings { retain_bytes: Some(retain_bytes), ..TopicSettings::default() };
+    // Only the readers of a topic without a limit on its size are throttled.
+    for (topic, retain_bytes) in [("old", BYTES_MAX), ("busy", 1 << 20)] {
+        let settings = TopicSettings {
+            retain_bytes: Some(retain_bytes),
+            length_max: Some(LENGTH_MAX),
+            ..TopicSettings::default()
+        };
         local.admin().create_topic(topic, settings).await.unwrap();
     }
     for _ in 0..64 {
