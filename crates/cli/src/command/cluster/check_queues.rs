@@ -134,7 +134,7 @@ pub(super) async fn note_stalled_objects(client: &Client, finding: &mut Finding)
     };
     listing
         .objects
-        .retain(|object| object.trouble.as_ref().is_some_and(|one| one.harm == objects::CheckLevel::Stalled));
+        .retain(|object| object.trouble.as_ref().is_some_and(|one| one.harm == objects::Severity::Stalled));
     if let Some(Object { id, trouble: Some(trouble), .. }) = listing.objects.first() {
         let count = listing.objects.len();
         let note = format!("stalled objects: {count}; in {}, {} {}", id.namespace, title(id), trouble.text);
