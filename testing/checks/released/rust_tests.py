@@ -13,13 +13,17 @@ import re
 import shlex
 import shutil
 import subprocess
+import tomllib
 from pathlib import Path
 
+from phalanx_harness import ROOT
 from tables import Correction, Part, extracted
 
 PACKAGE = "crates/cli"
 #: Cargo would compile these paths into the tests. They read them at run time instead.
 COMPILED_PATH = re.compile(r'env!\(("CARGO_BIN_EXE_phalanx"|"CARGO_MANIFEST_DIR")\)')
+#: The tests take this for the version of the binary that they start, so it becomes today's.
+COMPILED_VERSION = 'env!("CARGO_PKG_VERSION")'
 #: This constant is all that the tests take from the gateways, which have many dependencies.
 GATEWAY_IMPORT = "use phalanx_gateway::http::HEAD_BYTES_MAX;"
 #: The tests read this file at run time too, so that an exception can change it.
@@ -74,8 +78,10 @@ def _changed_files(source: Path, corrections: list[Correction]) -> dict[str, str
         is_off = f'std::env::var("WITHOUT_EXCEPTION").unwrap() == "{correction.name}"'
         both = f"if {is_off} {{ {correction.old} }} else {{ {correction.new} }}"
         files[correction.file] = correction.apply(files[correction.file], both)
+    version = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]["package"]["version"]
     for name, text in files.items():
         files[name] = COMPILED_PATH.sub(r"&*std::env::var(\1).unwrap().leak()", text)
+        files[name] = files[name].replace(COMPILED_VERSION, f'"{version}"')
         files[name] = files[name].replace("parse(SCENARIOS)", f"parse({SCENARIOS})")
         if GATEWAY_IMPORT in text:
             module = (source / "gateways/kit/src/http/mod.rs").read_text()
