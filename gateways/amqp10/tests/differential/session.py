@@ -29,6 +29,7 @@ class Session:
         self._prefix = prefix
         self._counts = counts
         self._clients = set()
+        #: The client of each open consumer.
         self._consumers = {}
         self._destinations = set()
         self._durables = set()
@@ -57,10 +58,12 @@ class Session:
         self._call("open", client=client, mode=MODES[mode])
 
     def close(self, client):
+        self._forget_consumers(client)
         self._call("close", client=client)
 
     def disconnect(self, client):
         self._clients.remove(client)
+        self._forget_consumers(client)
         self._call("disconnect", client=client)
 
     def create(self, client, destination):
@@ -93,6 +96,7 @@ class Session:
         )
 
     def cancel(self, consumer):
+        del self._consumers[consumer]
         self._call("cancel", consumer=consumer)
 
     def unsubscribe(self, client, subscription):
@@ -140,6 +144,9 @@ class Session:
         for client in list(self._clients):
             self.disconnect(client)
 
+    def _forget_consumers(self, client):
+        self._consumers = {consumer: owner for consumer, owner in self._consumers.items() if owner != client}
+
     def _message(self, ttl=None, delay=None, **fields):
         number = next(self._numbers)
         if delay:
@@ -167,6 +174,12 @@ class Session:
 
 
 class ArtemisSession(Session):
+    def __init__(self, *arguments):
+        super().__init__(*arguments)
+        #: Artemis's name for each consumer's subscription, if that is shared and not durable.
+        self._shared_names = {}
+        self._shared_numbers = itertools.count(1)
+
     def step(self, step):
         """No program is meant to be refused, so a refusal by Artemis fails the run."""
         try:
@@ -183,9 +196,9 @@ class ArtemisSession(Session):
             selector = selector.replace("JMSPriority", "AMQPriority").replace("JMSXGroupID", "AMQGroupID")
             # It appends its test for `noLocal` with AND, which binds more tightly than an OR.
             selector = f"({selector})"
+        self._shared_names.pop(consumer, None)
         if options.get("subscription") == "shared":
-            for topic in filter(is_topic, self._destinations):
-                self._call("await_deletions", destination=self._name(topic))
+            options["subscription"] = self._shared_names[consumer] = self._shared_name(client)
         super().consume(consumer, client, destination, selector, **options)
         self._call("watch", consumer=consumer, destination=self._name(destination))
 
@@ -201,6 +214,15 @@ class ArtemisSession(Session):
         self._disconnect_all()
         for destination in self._destinations:
             self._call("remove", destination=self._name(destination))
+
+    def _shared_name(self, client):
+        """The name of the client's shared subscription, which is new if that has no consumer.
+
+        The subscription ends with its last consumer. Artemis deletes it later and by name, and so may delete
+        a successor that has the same name.
+        """
+        names = (name for other, name in self._shared_names.items() if self._consumers.get(other) == client)
+        return next(names, f"shared-{next(self._shared_numbers)}")
 
     def _receive(self, consumer, count, handled_count):
         fields = {"consumer": consumer, "client": self._consumers[consumer], "patienceMs": DRAIN_TIMEOUT_MS}

@@ -53,16 +53,6 @@ final class Artemis {
         }
     }
 
-    /** Artemis deletes a shared subscription some time after its last consumer, even if another has come. */
-    void awaitDeletions(String address) throws Exception {
-        for (var queue : server.getPostOffice().listQueuesForAddress(SimpleString.of(address))) {
-            var isShared = queue.getName().toString().contains("shared");
-            if (isShared && !queue.isDurable() && queue.getConsumerCount() == 0) {
-                waitWhile(queue, () -> server.locateQueue(queue.getName()) != null);
-            }
-        }
-    }
-
     /** The number of messages that a browser with this selector, which may be null, must show. */
     int count(String queue, String selector) throws Exception {
         flush(queue);

@@ -76,7 +76,6 @@ final class Calls {
                 var address = destination(request).getAddress();
                 watchedConsumers.put(request.consumer(), artemis.newestConsumer(address));
             }
-            case "await_deletions" -> artemis.awaitDeletions(destination(request).getAddress());
             case "remove" -> artemis.remove(destination(request).getAddress());
             default -> throw new IllegalArgumentException(request.call());
         }
