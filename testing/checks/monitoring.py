@@ -17,8 +17,11 @@ from gateway_traffic import LAG, use_gateways
 from phalanx_harness import ROOT, free_ports, wait_until
 from phalanx_harness.watched import DASHBOARD, RULES, WatchedCluster, expression
 
-#: The threshold of PhalanxSlowDisk, seconds.
-SLOW_WRITE_S = 0.1
+#: The alerts that judge time, each with its histogram and its threshold in seconds.
+LATENCY_ALERTS = {
+    "PhalanxSlowDisk": ("phalanx_log_write_seconds", 0.1),
+    "PhalanxSlowCommits": ("phalanx_commit_seconds", 0.5),
+}
 
 
 def check(watched: WatchedCluster) -> None:
@@ -39,9 +42,10 @@ def check(watched: WatchedCluster) -> None:
     silent = [asked for asked in expressions + metrics if not watched.query(asked)]
     assert not silent, f"no data for {silent}"
     raised = alerts(watched)
-    if had_slow_write(watched):
-        # Other tests share the disk, and then this alert is right.
-        raised.discard("PhalanxSlowDisk")
+    for alert, (histogram, threshold_s) in LATENCY_ALERTS.items():
+        if has_slow_sample(watched, histogram, threshold_s):
+            # Other tests share the disk and the processors, and then this alert is right.
+            raised.discard(alert)
     assert not raised, f"alerts on a healthy cluster: {raised}"
     os.kill(watched.pids[3], signal.SIGKILL)
     wait_until("there is an alert for the killed node", lambda: "PhalanxNodeDown" in alerts(watched))
@@ -53,11 +57,11 @@ def alerts(watched: WatchedCluster, job: str = "phalanx") -> set[str]:
     return {labels["alertname"] for labels in raised if labels["job"] == job}
 
 
-def had_slow_write(watched: WatchedCluster) -> bool:
-    """Whether a write to a log is outside all buckets that the alert takes for quick."""
-    buckets = watched.query("sum by (le) (phalanx_log_write_seconds_bucket)")
+def has_slow_sample(watched: WatchedCluster, histogram: str, threshold_s: float) -> bool:
+    """Whether a sample is outside all buckets that the alert takes for quick."""
+    buckets = watched.query(f"sum by (le) ({histogram}_bucket)")
     counts = {float(bucket["metric"]["le"]): float(bucket["value"][1]) for bucket in buckets}
-    return max(counts.values()) > max(count for bound, count in counts.items() if bound <= SLOW_WRITE_S)
+    return max(counts.values()) > max(count for bound, count in counts.items() if bound <= threshold_s)
 
 
 def use(watched: WatchedCluster) -> None:
