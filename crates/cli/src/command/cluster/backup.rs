@@ -112,7 +112,7 @@ async fn create(admin: &Admin, file: &Path, options: BackupOptions, common: &Com
         return Ok(());
     }
     let object = parse_object(file)?;
-    if object.is_none() && !folder_of(file).is_dir() {
+    if object.is_none() && is_missing_folder(folder_of(file)).await {
         let why = format!("there is no folder {}: create it first", folder_of(file).display());
         return Err(file_error(file, &why));
     }
@@ -136,6 +136,14 @@ async fn create(admin: &Admin, file: &Path, options: BackupOptions, common: &Com
 
 fn folder_of(file: &Path) -> &Path {
     file.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."))
+}
+
+/// Other errors, such as a denied permission, do not count: writing the file reports them as they are.
+async fn is_missing_folder(folder: &Path) -> bool {
+    match fs::metadata(folder).await {
+        Ok(metadata) => !metadata.is_dir(),
+        Err(error) => error.kind() == io::ErrorKind::NotFound,
+    }
 }
 
 /// Makes the new name of a file durable.
