@@ -245,6 +245,7 @@ async fn a_backup_that_is_damaged_or_comes_too_late_leaves_the_cluster_as_it_was
     };
     refused(&["backup", "restore", &whole, "-o", "json"], "empty cluster");
     refused(&["backup", "create", &format!("{damaged}/one.phx")], "there is no folder");
+    refused(&["backup", "create", &format!("{}/one.phx", "x".repeat(300))], "too long");
 
     client.admin().delete_queue(ORDERS).await.expect("it is there");
     let bytes = std::fs::read(&file).expect("a file");

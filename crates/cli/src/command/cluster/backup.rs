@@ -112,9 +112,8 @@ async fn create(admin: &Admin, file: &Path, options: BackupOptions, common: &Com
         return Ok(());
     }
     let object = parse_object(file)?;
-    if object.is_none() && is_missing_folder(folder_of(file)).await {
-        let why = format!("there is no folder {}: create it first", folder_of(file).display());
-        return Err(file_error(file, &why));
+    if object.is_none() {
+        check_folder(file).await?;
     }
     let mut attempt = 1;
     let created = loop {
@@ -138,11 +137,13 @@ fn folder_of(file: &Path) -> &Path {
     file.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 
-/// Other errors, such as a denied permission, do not count: writing the file reports them as they are.
-async fn is_missing_folder(folder: &Path) -> bool {
+/// Fails before the cluster starts a backup, because further attempts would meet the same error.
+async fn check_folder(file: &Path) -> Result<(), Failure> {
+    let folder = folder_of(file);
     match fs::metadata(folder).await {
-        Ok(metadata) => !metadata.is_dir(),
-        Err(error) => error.kind() == io::ErrorKind::NotFound,
+        Ok(metadata) if metadata.is_dir() => Ok(()),
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(file_error(file, &error)),
+        _ => Err(file_error(file, &format!("there is no folder {}: create it first", folder.display()))),
     }
 }
 
