@@ -137,6 +137,8 @@ def evict(files: list[Path]) -> None:
 
 
 def phalanx(name: str, binary: Path, stack: contextlib.ExitStack) -> System:
-    nodes = stack.enter_context(Cluster(binary, shards=SHARDS, wal="", gateway="kafka", gateway_config=GATEWAY))
+    limits = "[limits]\nthrottle_replays = true" if os.environ.get("THROTTLE_REPLAYS") == "1" else ""
+    cluster = Cluster(binary, shards=SHARDS, wal=limits, gateway="kafka", gateway_config=GATEWAY)
+    nodes = stack.enter_context(cluster)
     nodes.wait_preallocated()
     return System(name, nodes)

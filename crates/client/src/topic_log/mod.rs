@@ -164,8 +164,9 @@ impl TopicLog {
     /// A node in the same process shares its buffers instead of copying the messages. These buffers may be
     /// much larger than the page, so do not keep the page for long.
     ///
-    /// Such a node also throttles a reader that is far behind while writers are waiting. The page is then
-    /// empty and its `next_offset` is `offset`, although the log has more messages. Retry after a delay.
+    /// With `limits.throttle_replays`, such a node also throttles a reader that is far behind while writers
+    /// are waiting. The page is then empty and its `next_offset` is `offset`, although the log has more
+    /// messages. Retry after a delay.
     ///
     /// # Errors
     /// Returns the same errors as [`Self::fetch`].

@@ -101,6 +101,7 @@ pub const KEYS: &[Key<'static>] = &[
     key("limits.streams", ValueKind::Number),
     key("limits.copy_bytes_per_second", ValueKind::Number),
     key("limits.disk_free_bytes", ValueKind::Number),
+    key("limits.throttle_replays", ValueKind::Boolean),
     key("metrics.queues_max", ValueKind::Number),
     key("traces.endpoint", ValueKind::Text),
 ];

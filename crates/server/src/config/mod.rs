@@ -345,6 +345,9 @@ pub struct Limits {
     /// `limits.disk_free_bytes`: sends are rejected while the data directory's file system has less free
     /// space than this. 0 means 256 MiB, or a sixteenth of the file system if that is less.
     pub disk_free_bytes: u64,
+    /// `limits.throttle_replays`: whether Kafka consumers that are far behind yield to writers. It is off by
+    /// default, because any delay can make a consumer miss records that are about to expire.
+    pub throttle_replays: bool,
 }
 
 impl Default for Limits {
@@ -358,6 +361,7 @@ impl Default for Limits {
             streams: 256,
             copy_bytes_per_second: 64 * 1024 * 1024,
             disk_free_bytes: 0,
+            throttle_replays: false,
         }
     }
 }

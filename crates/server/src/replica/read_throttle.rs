@@ -4,8 +4,9 @@
 //! While writers queue, such readers share one rate limit, [`SHARED_BYTES_PER_SECOND`]. A fetch gets its
 //! whole page, only the first message, or nothing.
 //!
-//! The risk of throttling is that retention deletes messages before the reader gets to them. These rules
-//! guard against that:
+//! The risk of throttling is that retention deletes messages before the reader gets to them. No node knows
+//! a reader's future pace, so the throttle is off unless `limits.throttle_replays` is set. These rules keep
+//! the risk small:
 //!
 //! - A reader is throttled only while it has *slack*, the time that it can safely lose
 //!   (`LogView::retention_slack_ms`). Slack depends on the position alone, so it also protects readers that

@@ -186,6 +186,7 @@ async fn only_a_shared_fetch_of_old_records_is_throttled_while_writers_wait() {
     const PAGE_BYTES: u32 = 3 * 1024 * 1024;
     let mut cluster = TestCluster::new(1);
     cluster.config_mut(1).limits.payload_memory_bytes = 1024 * 1024;
+    cluster.config_mut(1).limits.throttle_replays = true;
     cluster.start_all().await;
     let api = cluster.node(1).local_api();
     let builder = Client::builder().addresses([cluster.client_address(1)]).go_to_leader(false);

@@ -1,5 +1,6 @@
-"""A consumer that is far behind yields to producers, and still gets each record once and in order."""
+"""A consumer that is far behind can be made to yield to producers, and still gets each record in order."""
 
+import contextlib
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -15,6 +16,10 @@ PARTITIONS = 3
 RECORDS_PER_PARTITION = 400
 #: The gateway leaves a throttled partition out for this time.
 RETRY_PAUSE_S = 0.2
+#: A reader counts as far behind once its records have this age.
+FAR_BEHIND_S = 5
+#: A node with the throttle would use it within this time under load.
+LOAD_S = 5
 #: Nearly all records are only on the disk.
 WAL = """[wal]
 segment_bytes = 4194304
@@ -65,9 +70,9 @@ def read_until_throttled(nodes):
     return wait_until("the consumer is throttled", attempt)
 
 
-@pytest.fixture
-def busy_nodes(phalanx):
-    with Brokers(phalanx, wal=WAL) as nodes, ThreadPoolExecutor(1) as threads:
+@contextlib.contextmanager
+def flooded(phalanx, config):
+    with Brokers(phalanx, wal=config) as nodes, ThreadPoolExecutor(1) as threads:
         nodes.create("old", partitions=PARTITIONS)
         nodes.create("busy", **{"retention.bytes": str(4 << 20), "segment.bytes": str(1 << 20)})
         producer = Producer(nodes.config | {"enable.idempotence": True})
@@ -83,6 +88,20 @@ def busy_nodes(phalanx):
         finally:
             done.set()
         writer.result()
+
+
+@pytest.fixture
+def busy_nodes(phalanx):
+    with flooded(phalanx, WAL + "throttle_replays = true\n") as nodes:
+        yield nodes
+
+
+def test_no_consumer_is_throttled_by_default(phalanx):
+    with flooded(phalanx, WAL) as nodes:
+        ends = time.monotonic() + FAR_BEHIND_S + LOAD_S
+        while time.monotonic() < ends:
+            read_all(nodes)
+        assert throttled_reads(nodes) == 0
 
 
 def test_a_throttled_consumer_misses_nothing_and_its_partitions_are_read_only_after_a_pause(busy_nodes):

@@ -75,7 +75,8 @@ impl Logs for AdminApi {
         let call = self.admit(request, &authorize::FETCH, |asked| topic(&asked.namespace, &asked.topic))?;
         // A handover passes the messages to a gateway in this process without encoding them. Only
         // `TopicLog::fetch_shared` sends one, and only its callers expect to be throttled.
-        let throttling_node = handover.is_some().then_some(&**call.state);
+        let may_throttle = handover.is_some() && call.state.config.limits.throttle_replays;
+        let throttling_node = may_throttle.then_some(&**call.state);
         let serve = |local| read::fetch(local, &call.request, throttling_node, call.deadline);
         let mut response: Response<v1::FetchResponse> =
             call.at_known_queue(&call.request.topic, CallKind::Read, serve).await?;
