@@ -1,3 +1,4 @@
+import gc
 import json
 import sys
 
@@ -40,8 +41,11 @@ def in_process(old, new, tmp_path, monkeypatch, capsys):
         options = ["--from", old.servers, "--to", new.servers, f"--state={tmp_path}/state", "-ojson", "--yes"]
         monkeypatch.setattr(sys, "argv", ["phalanx-migrate", "kafka", *options, *words])
         found_status = main()
+        # The program keeps its journal locked until the process ends. Here the process goes on, and a
+        # reference cycle would keep the lock from the test's next run.
+        gc.collect()
         output = capsys.readouterr()
-        assert found_status == status, output.err + output.out
+        assert found_status == status and output.out, output.err + output.out
         return json.loads(output.out.splitlines()[-1])
 
     return run
