@@ -302,10 +302,15 @@ def damaged(cluster: Cluster) -> Iterator[None]:
     send_backlog(cluster)
     cluster.phalanx("send backlog --lines", "#" * 4095).check_returncode()
 
-    def holders() -> list[Path]:
-        return [path for path in cluster.disk.glob("data/checkpoint/**/*.values") if b"#" * 100 in path.read_bytes()]
+    def is_stored() -> bool:
+        for path in cluster.disk.glob("data/checkpoint/**/*.values"):
+            # The node is running, and a sweep may remove the file meanwhile.
+            with suppress(FileNotFoundError):
+                if b"#" * 100 in path.read_bytes():
+                    return True
+        return False
 
-    wait_until("the message is in a checkpoint", holders)
+    wait_until("the message is in a checkpoint", is_stored)
     time.sleep(3)
     with dead(cluster):
         # A repair fetches only the damaged rows. It must not be over before every place has been asked, so

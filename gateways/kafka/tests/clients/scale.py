@@ -5,6 +5,7 @@ It also needs crc32c, lz4 and xxhash. The records of the large topic have 256 by
 in batches of 16 KiB as the Java client makes them. LZ4 shrinks them to about a seventh.
 """
 
+import contextlib
 import os
 import resource
 import socket
@@ -114,7 +115,11 @@ def large_topic(nodes, gigabytes):
                 assert errors == [0] * LARGE_PARTITIONS, errors
     batches = requests * LARGE_PARTITIONS
     report(nodes, f"{batches * RECORDS_PER_BATCH:,} records in {batches:,} batches of {len(batch):,} bytes", since)
-    stored = sum(path.stat().st_size for path in (nodes.directory / "node-1/data/checkpoint").rglob("*"))
+    stored = 0
+    for path in (nodes.directory / "node-1/data/checkpoint").rglob("*"):
+        # The node is running, and a sweep may remove the file meanwhile.
+        with contextlib.suppress(FileNotFoundError):
+            stored += path.stat().st_size
     print(
         f"the checkpoint store of a node has {stored / 1e9:.2f} GB, for {batches * len(batch) / 1e9:.2f} GB of batches"
     )
