@@ -2,16 +2,20 @@ package phalanx.amqp091;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertInstanceOf;
 import static org.junit.jupiter.api.Assertions.assertNull;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 import static phalanx.amqp091.RabbitScenario.await;
 import static phalanx.amqp091.RabbitScenario.text;
 
+import com.rabbitmq.client.AMQP;
+import com.rabbitmq.client.ShutdownSignalException;
 import com.rabbitmq.http.client.Client;
 import com.rabbitmq.http.client.ClientParameters;
 import java.util.ArrayDeque;
 import java.util.Deque;
+import java.util.concurrent.CompletableFuture;
 import java.util.function.BooleanSupplier;
 import org.aopalliance.aop.Advice;
 import org.junit.jupiter.api.AfterEach;
@@ -116,9 +120,15 @@ class SpringTest {
         assertThrows(AmqpAuthenticationException.class, stranger::createConnection);
 
         declare("guarded");
-        var confirm = send(connect(reader, CLUSTER.address(1)), "guarded", "forbidden");
-        assertFalse(confirm.ack());
-        assertTrue(confirm.reason().contains("ACCESS_REFUSED"), confirm.reason());
+        // The nack's reason is no evidence: Spring may replace it with "Channel closed by application".
+        var shutdown = new CompletableFuture<ShutdownSignalException>();
+        var forbidden = connect(reader, CLUSTER.address(1));
+        forbidden.addChannelListener((channel, isTransactional) ->
+                channel.addShutdownListener(shutdown::complete));
+        assertFalse(send(forbidden, "guarded", "forbidden").ack());
+        var close = assertInstanceOf(AMQP.Channel.Close.class, await(shutdown).getReason());
+        assertEquals(AMQP.ACCESS_REFUSED, close.getReplyCode());
+        assertTrue(close.getReplyText().startsWith("ACCESS_REFUSED"), close.getReplyText());
         assertNull(rabbit.receive("guarded"));
     }
 
