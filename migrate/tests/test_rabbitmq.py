@@ -1,7 +1,9 @@
 """From a real RabbitMQ. Each test has a virtual host of its own."""
 
+import argparse
 import contextlib
 import json
+import os
 import secrets
 import struct
 import subprocess
@@ -11,6 +13,11 @@ import pika
 import pytest
 from phalanx_harness import TlsCluster, free_ports, install, rabbitmq, wait_until
 from support import BINARY, ENVIRONMENT, IN_JOURNAL, REMOVED, STORED, TAKEN, Migration, total
+
+from phalanx_migrate.queues.source import Backlog
+from phalanx_migrate.rabbitmq.broker import Broker
+from phalanx_migrate.rabbitmq.message import QueueTraits
+from phalanx_migrate.rabbitmq.source import RabbitQueue
 
 SHORT_MESSAGE_COUNT = 1200
 QUORUM = {"x-queue-type": "quorum"}
@@ -94,9 +101,20 @@ def certificate(tmp_path_factory):
 
 
 @pytest.fixture(scope="module")
-def ports(tmp_path_factory, certificate):
+def home(tmp_path_factory):
+    return tmp_path_factory.mktemp("rabbitmq")
+
+
+@pytest.fixture(scope="module")
+def node_ports():
+    """All ports of RabbitMQ. The last one is that of Erlang's port mapper."""
+    return free_ports(6)
+
+
+@pytest.fixture(scope="module")
+def ports(home, node_ports, certificate):
     """Those of AMQP and of the management API, and then the same with TLS."""
-    api_port, tls_port, tls_api_port, *ports = free_ports(6)
+    api_port, tls_port, tls_api_port, *ports = node_ports
     settings = ["management.tcp.ip = 127.0.0.1", f"management.tcp.port = {api_port}"]
     settings += ["management.ssl.ip = 127.0.0.1", f"management.ssl.port = {tls_api_port}"]
     settings += [f"listeners.ssl.default = 127.0.0.1:{tls_port}", "ssl_options.verify = verify_none"]
@@ -106,7 +124,6 @@ def ports(tmp_path_factory, certificate):
             f"{section}.keyfile = {certificate.parent}/key.pem",
         ]
     flags = "+S 1 +sbwt none +sbwtdcpu none +sbwtdio none -rabbit quorum_tick_interval 500"
-    home = tmp_path_factory.mktemp("rabbitmq")
     prefix = install.original("rabbitmq")
     with rabbitmq.rabbitmq_node(prefix, home, ports, ["rabbitmq_management"], settings, flags):
 
@@ -121,6 +138,26 @@ def ports(tmp_path_factory, certificate):
 @pytest.fixture
 def host(ports, target, tmp_path):
     return VirtualHost(ports, target, tmp_path)
+
+
+@contextlib.contextmanager
+def stalled_disk(home, mapper_port):
+    """Suspends the process that writes the log of RabbitMQ's quorum queues."""
+    prefix = install.original("rabbitmq")
+    environment = {
+        "PATH": f"{prefix}/bin:{os.environ['PATH']}",
+        "HOME": home,
+        "LANG": "C.UTF-8",
+        "ERL_EPMD_PORT": str(mapper_port),
+        "RABBITMQ_CTL_ERL_ARGS": rabbitmq.ERLANG_NETWORK,
+        "RABBITMQ_CTL_DIST_PORT_MIN": str(free_ports(1)[0]),
+    }
+    evaluate = [prefix / rabbitmq.SCRIPTS / "rabbitmqctl", "--node=original@localhost", "eval"]
+    subprocess.run([*evaluate, "sys:suspend(ra_log_wal, infinity)."], env=environment, check=True)
+    try:
+        yield
+    finally:
+        subprocess.run([*evaluate, "sys:resume(ra_log_wal, infinity)."], env=environment, check=True)
 
 
 def test_two_kills_under_load_lose_nothing_and_keep_the_order(host, message_count):
@@ -242,6 +279,22 @@ def test_an_oversized_message_stays_and_holds_up_no_other(host):
     assert [body for *_, body in drain(host.url, "orders")] == [b"huge"]
 
 
+def test_no_ack_is_lost_if_the_run_ends_while_it_holds_a_rejected_message(host, home, node_ports):
+    host.send("orders", range(500), arguments=QUORUM)
+    url = f"{host.url}?heartbeat=0"
+    broker = Broker(argparse.Namespace(source=url, management="", from_ca=None, from_certificate=None))
+    traits = QueueTraits(host.name, "orders", is_quorum=True, is_auto_delete=False, priority_max=0)
+    queue = RabbitQueue(broker, traits)
+    _rejected, first, *others = queue.take(500, Backlog(500))
+    # The first removal also cancels the consumer, which waits for the disk.
+    queue.remove([first.receipt])
+    with stalled_disk(home, node_ports[-1]):
+        queue.remove([delivery.receipt for delivery in others])
+        queue.release()
+    assert wait_until("the rejected message is back", lambda: queue.backlog().ready) == 1
+    broker.disconnect()
+
+
 @pytest.mark.slow
 def test_temporary_queues_are_left_out_and_a_deleted_binding_is_reported(host):
     host.send("orders", [1])
@@ -338,19 +391,29 @@ def test_a_rehearsal_adds_nothing_to_a_queue_that_is_in_use(host):
 
 def test_a_rehearsal_reads_quorum_queues_and_consumed_queues_only_on_request(host):
     host.send("consumed", range(3))
-    host.send("quorum", range(100), arguments=QUORUM)
+    host.send("quorum", range(300), arguments=QUORUM)
     with channel_to(host.url) as channel:
         channel.basic_qos(prefetch_count=1)
         channel.basic_consume("consumed", lambda *_: None)
         for word in ["--dry-run", "--yes"]:
             consumed, quorum = host.migration.run(word, "--rehearse", status=1)["problems"]
             assert "out of order" in consumed and "delivery limit" in quorum
-        rows = host.migration.run("--yes", "--rehearse", "--risk-redelivery", "--sample=60")["queues"]
-    assert [row["copied"] for row in rows] == [2, 60]
+        rows = host.migration.run("--yes", "--rehearse", "--risk-redelivery", "--sample=200")["queues"]
+    assert [row["copied"] for row in rows] == [2, 200]
     with channel_to(host.url) as channel:
-        deliveries = [channel.basic_get("quorum", auto_ack=True) for _ in range(100)]
+        deliveries = [channel.basic_get("quorum", auto_ack=True) for _ in range(300)]
     counts = {int(body): (one.headers or {}).get("x-delivery-count", 0) for _, one, body in deliveries}
-    assert list(counts.items()) == [(number, int(number < 60)) for number in range(100)]
+    assert list(counts.items()) == [(number, int(number < 200)) for number in range(300)]
+
+
+def test_a_rehearsal_with_too_few_channels_delivers_nothing_and_names_a_sample_that_fits(host):
+    host.send("quorum", range(100), arguments=QUORUM)
+    words = ["--yes", "--rehearse", "--risk-redelivery", "--from", f"{host.url}?channel_max=3"]
+    [problem] = host.migration.run(*words, status=1)["problems"]
+    assert "--sample 64" in problem
+    assert host.migration.run(*words, "--sample=64")["queues"][0]["copied"] == 64
+    with channel_to(host.url) as channel:
+        assert channel.basic_get("quorum")[1].headers["x-delivery-count"] == 1
 
 
 def test_a_rehearsal_names_a_message_that_cannot_be_migrated(host):

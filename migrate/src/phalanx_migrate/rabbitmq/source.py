@@ -18,6 +18,9 @@ SILENCE_S_MAX = 10
 #: A quorum queue whose leader is slow may be reported as empty, so a slow response is retried.
 SLOW_COUNT_S = 0.2
 COUNT_ATTEMPTS_MAX = 5
+#: How many uncommitted acks or requeues a channel of RabbitMQ passes on to a quorum queue. It holds further
+#: ones back, sends them later in any order, and discards them if it is closed first.
+QUORUM_COMMAND_COUNT_MAX = 32
 
 
 class RabbitQueue:
@@ -46,7 +49,10 @@ class RabbitQueue:
         count = min(count_max, backlog.ready)
         if not count:
             return []
-        self._channel = self._channel or self._broker.channel(self._traits.vhost).connection.channel()
+        if self._channel is None:
+            self._channel = self._open_channel()
+            # The acks of a transaction are one command to a quorum queue, so none of them is held back.
+            self._channel.tx_select()
         try:
             # Cancelling the last consumer would delete an auto-delete queue with its messages.
             received = self._get(count) if self._traits.is_auto_delete else self._consume(count)
@@ -59,22 +65,33 @@ class RabbitQueue:
 
     def sample(self, count_max: int) -> list[Delivery]:
         # With basic.get, no consumer is registered: an auto-delete queue survives, and a single active
-        # consumer keeps its place.
-        self._channel = self._broker.channel(self._traits.vhost).connection.channel()
+        # consumer keeps its place. But each such message is requeued by a command of its own.
+        count_per_channel = QUORUM_COMMAND_COUNT_MAX if self._traits.is_quorum else count_max
+        channels: list[Any] = []
         deliveries: list[Delivery] = []
         size = 0
         try:
+            # All are opened first, so that a limit on channels costs no message a delivery.
+            while len(channels) * count_per_channel < count_max:
+                channels.append(self._open_channel())
             while len(deliveries) < count_max and size < SAMPLE_BYTES:
-                method, raw, body = self._channel.basic_get(self._traits.name)
+                channel = channels[len(deliveries) // count_per_channel]
+                method, raw, body = channel.basic_get(self._traits.name)
                 if method is None:
                     break
                 deliveries.append(to_delivery(self._traits, method, raw.encoded, body))
                 size += len(body)
-            if deliveries:
-                # Closing the channel would requeue them too, but a quorum queue would shuffle them.
-                self._channel.basic_nack(int(deliveries[-1].receipt), multiple=True, requeue=True)
+        except pika.exceptions.NoFreeChannels:
+            raise MigrationError(
+                "RabbitMQ's channel_max is too low to requeue this sample in order: "
+                f"use --sample {len(channels) * count_per_channel}"
+            ) from None
         finally:
-            self.release()
+            for channel in channels:
+                if channel.is_open:
+                    # Closing alone would requeue them too, but possibly after those of the next channel.
+                    channel.basic_nack(delivery_tag=0, multiple=True, requeue=True)
+                    channel.close()
         return deliveries
 
     def remove(self, receipts: Sequence[str]) -> None:
@@ -84,7 +101,8 @@ class RabbitQueue:
         self._held.difference_update(tags)
         for tag in tags if self._held else tags[-1:]:
             self._channel.basic_ack(tag, multiple=not self._held)
-        # An ack has no reply, but a later call on its channel has.
+        self._channel.tx_commit()
+        # The commit is confirmed by the channel alone, but this call is answered by the queue.
         self._channel.queue_declare(self._traits.name, passive=True)
         if not self._held:
             self.release()
@@ -95,6 +113,9 @@ class RabbitQueue:
         self._held.clear()
         if channel is not None and channel.is_open:
             channel.close()
+
+    def _open_channel(self) -> Any:
+        return self._broker.channel(self._traits.vhost).connection.channel()
 
     def _get(self, count: int) -> list[Any]:
         received: list[Any] = []
