@@ -2,6 +2,7 @@
 
 import argparse
 import contextlib
+import functools
 import json
 import os
 import secrets
@@ -279,7 +280,11 @@ def test_an_oversized_message_stays_and_holds_up_no_other(host):
     assert [body for *_, body in drain(host.url, "orders")] == [b"huge"]
 
 
-def test_no_ack_is_lost_if_the_run_ends_while_it_holds_a_rejected_message(host, home, node_ports):
+def test_no_ack_is_lost_if_the_run_ends_while_it_holds_a_rejected_message(
+    host, home, node_ports, monkeypatch
+):
+    # A `Broker` replaces this class for the whole process, and `monkeypatch` restores it.
+    monkeypatch.setitem(pika.spec.props, pika.BasicProperties.INDEX, pika.BasicProperties)
     host.send("orders", range(500), arguments=QUORUM)
     url = f"{host.url}?heartbeat=0"
     broker = Broker(argparse.Namespace(source=url, management="", from_ca=None, from_certificate=None))
@@ -293,6 +298,31 @@ def test_no_ack_is_lost_if_the_run_ends_while_it_holds_a_rejected_message(host, 
         queue.release()
     assert wait_until("the rejected message is back", lambda: queue.backlog().ready) == 1
     broker.disconnect()
+
+
+@pytest.mark.slow
+def test_no_ack_is_lost_if_a_full_queue_takes_a_batch_in_many_parts(host, home, node_ports):
+    # Earlier messages make the batches grow, so that one holds all that follow.
+    host.send("orders", range(336), arguments=QUORUM)
+    host.migration.run("--yes")
+    assert len(host.arrived("orders")) == 336
+    host.send("orders", range(1000, 1200), arguments=QUORUM)
+    limit = {"max-length-bytes": 12, "overflow": "reject-publish"}
+    host.put(f"policies/{host.name}/small", {"pattern": "^orders$", "definition": limit})
+    with host.migration.started("--yes", "--follow") as process, channel_to(host.target_url) as channel:
+
+        def receive(count):
+            get = functools.partial(channel.basic_get, "orders", auto_ack=True)
+            return [int(wait_until("a message arrives", lambda: get()[2])) for _ in range(count)]
+
+        # By now some are removed at the source. That has cancelled the consumer, which waits for the disk.
+        arrived = receive(40)
+        with stalled_disk(home, node_ports[-1]):
+            arrived += receive(160)
+        process.terminate()
+        [row] = host.migration.ended(process, 0)["queues"]
+    assert arrived == list(range(1000, 1200))
+    assert (row["moved"], row["possible_duplicates"]) == (536, 0)
 
 
 @pytest.mark.slow
@@ -406,11 +436,13 @@ def test_a_rehearsal_reads_quorum_queues_and_consumed_queues_only_on_request(hos
     assert list(counts.items()) == [(number, int(number < 200)) for number in range(300)]
 
 
-def test_a_rehearsal_with_too_few_channels_delivers_nothing_and_names_a_sample_that_fits(host):
+def test_a_rehearsal_with_too_few_channels_delivers_nothing(host):
     host.send("quorum", range(100), arguments=QUORUM)
+    host.send("short", range(3), arguments=QUORUM)
     words = ["--yes", "--rehearse", "--risk-redelivery", "--from", f"{host.url}?channel_max=3"]
     [problem] = host.migration.run(*words, status=1)["problems"]
-    assert "--sample 64" in problem
+    assert "only 2 of 4 channels" in problem and "smaller --sample" in problem
+    assert host.arrived("short") == [0, 1, 2]
     assert host.migration.run(*words, "--sample=64")["queues"][0]["copied"] == 64
     with channel_to(host.url) as channel:
         assert channel.basic_get("quorum")[1].headers["x-delivery-count"] == 1

@@ -81,8 +81,11 @@ class QueueMover:
         return Step.DONE if is_past_goal and backlog.ready < count_max and not backlog.hidden else Step.BUSY
 
     def reset(self) -> None:
-        self._receipts.clear()
-        self.source.release()
+        try:
+            self._remove_confirmed(self.outbox.unsent(), count_min=1)
+        finally:
+            self._receipts.clear()
+            self.source.release()
 
     def _wait(self, obstacle: str, is_finishing: bool) -> Step:
         if obstacle and obstacle != self.obstacle:
@@ -116,10 +119,14 @@ class QueueMover:
         """Sends the messages that fit, and removes them from the source. Returns whether all were sent."""
         while unsent and self._send_batch(unsent):
             self._idle_since_s = None
-        if confirmed := [row_id for row_id in self._receipts if row_id not in unsent]:
+        self._remove_confirmed(unsent, self.source.removal_count_min if unsent else 1)
+        return not unsent
+
+    def _remove_confirmed(self, unsent: dict[int, phalanx.Message], count_min: int) -> None:
+        confirmed = [row_id for row_id in self._receipts if row_id not in unsent]
+        if len(confirmed) >= count_min:
             self.source.remove([self._receipts.pop(row_id) for row_id in confirmed])
             self.outbox.mark_removed(confirmed)
-        return not unsent
 
     def _send_batch(self, unsent: dict[int, phalanx.Message]) -> bool:
         """Sends one batch, and deletes settled messages from `unsent`. Returns false if the queue is full."""

@@ -48,6 +48,8 @@ class Backlog:
 class SourceQueue(Protocol):
     #: How long the source may hide the messages that a killed run had received, seconds.
     patience_s: float
+    #: The fewest messages to remove at once, while the rest of their batch waits for room in Phalanx.
+    removal_count_min: int
 
     def backlog(self) -> Backlog:
         """The current counts of the queue."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import time
 from collections.abc import Sequence
 from typing import Any
@@ -9,6 +10,8 @@ from typing import Any
 import pika
 
 from ..model import MigrationError
+from ..output import explain
+from ..queues.outbox import TAKE_COUNT_MAX
 from ..queues.source import SAMPLE_BYTES, Backlog, Delivery
 from .broker import Broker
 from .message import QueueTraits, to_delivery
@@ -18,9 +21,13 @@ SILENCE_S_MAX = 10
 #: A quorum queue whose leader is slow may be reported as empty, so a slow response is retried.
 SLOW_COUNT_S = 0.2
 COUNT_ATTEMPTS_MAX = 5
-#: How many uncommitted acks or requeues a channel of RabbitMQ passes on to a quorum queue. It holds further
-#: ones back, sends them later in any order, and discards them if it is closed first.
+#: How many uncommitted acks or requeues a channel of RabbitMQ passes on to a quorum queue: the default of
+#: `quorum_commands_soft_limit`. It holds further ones back, sends them later in any order, and discards them
+#: if it is closed first.
 QUORUM_COMMAND_COUNT_MAX = 32
+#: Each removal is one command, and nothing waits for its commit before the next batch is taken. With this
+#: many messages in each removal, even the largest batch stays within the limit.
+QUORUM_REMOVAL_COUNT_MIN = math.ceil(TAKE_COUNT_MAX / QUORUM_COMMAND_COUNT_MAX)
 
 
 class RabbitQueue:
@@ -29,6 +36,7 @@ class RabbitQueue:
     def __init__(self, broker: Broker, traits: QueueTraits) -> None:
         self._broker = broker
         self._traits = traits
+        self.removal_count_min = QUORUM_REMOVAL_COUNT_MIN if traits.is_quorum else 1
         #: Open only while it holds messages: a connection has few channels.
         self._channel: Any = None
         self._consumer_tag = ""
@@ -50,8 +58,8 @@ class RabbitQueue:
         if not count:
             return []
         if self._channel is None:
-            self._channel = self._open_channel()
-            # The acks of a transaction are one command to a quorum queue, so none of them is held back.
+            self._channel = self._broker.channel(self._traits.vhost).connection.channel()
+            # The acks of a transaction reach a quorum queue as one command.
             self._channel.tx_select()
         try:
             # Cancelling the last consumer would delete an auto-delete queue with its messages.
@@ -66,14 +74,16 @@ class RabbitQueue:
     def sample(self, count_max: int) -> list[Delivery]:
         # With basic.get, no consumer is registered: an auto-delete queue survives, and a single active
         # consumer keeps its place. But each such message is requeued by a command of its own.
-        count_per_channel = QUORUM_COMMAND_COUNT_MAX if self._traits.is_quorum else count_max
-        channels: list[Any] = []
+        count_per_channel = count_max
+        if self._traits.is_quorum:
+            count_per_channel = QUORUM_COMMAND_COUNT_MAX
+            # A slow leader may report an empty queue, so one channel is filled in any case.
+            count_max = min(count_max, max(self.backlog().ready, count_per_channel))
+        # All are opened first, so that a limit on channels costs no message a delivery.
+        channels = self._open_channels(math.ceil(count_max / count_per_channel))
         deliveries: list[Delivery] = []
         size = 0
         try:
-            # All are opened first, so that a limit on channels costs no message a delivery.
-            while len(channels) * count_per_channel < count_max:
-                channels.append(self._open_channel())
             while len(deliveries) < count_max and size < SAMPLE_BYTES:
                 channel = channels[len(deliveries) // count_per_channel]
                 method, raw, body = channel.basic_get(self._traits.name)
@@ -81,11 +91,6 @@ class RabbitQueue:
                     break
                 deliveries.append(to_delivery(self._traits, method, raw.encoded, body))
                 size += len(body)
-        except pika.exceptions.NoFreeChannels:
-            raise MigrationError(
-                "RabbitMQ's channel_max is too low to requeue this sample in order: "
-                f"use --sample {len(channels) * count_per_channel}"
-            ) from None
         finally:
             for channel in channels:
                 if channel.is_open:
@@ -114,8 +119,23 @@ class RabbitQueue:
         if channel is not None and channel.is_open:
             channel.close()
 
-    def _open_channel(self) -> Any:
-        return self._broker.channel(self._traits.vhost).connection.channel()
+    def _open_channels(self, count: int) -> list[Any]:
+        connection = self._broker.channel(self._traits.vhost).connection
+        channels: list[Any] = []
+        try:
+            while len(channels) < count:
+                channels.append(connection.channel())
+        except (pika.exceptions.NoFreeChannels, pika.exceptions.ConnectionClosedByBroker) as error:
+            # The first error stands for `channel_max`, and the second for the limit of a user or a node.
+            if connection.is_open:
+                for channel in channels:
+                    channel.close()
+            raise MigrationError(
+                f"RabbitMQ allowed only {len(channels)} of {count} channels ({explain(error)}). A quorum queue "
+                f"needs one for every {QUORUM_COMMAND_COUNT_MAX} messages: use a smaller --sample or fewer "
+                "--workers"
+            ) from None
+        return channels
 
     def _get(self, count: int) -> list[Any]:
         received: list[Any] = []

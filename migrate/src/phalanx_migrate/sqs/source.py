@@ -27,6 +27,7 @@ class SqsQueue:
         self._url = url
         self._visibility_s = visibility_s
         self.patience_s = visibility_s + 2.0
+        self.removal_count_min = 1
 
     def backlog(self) -> Backlog:
         attributes = self._sqs.get_queue_attributes(QueueUrl=self._url, AttributeNames=["All"])["Attributes"]
