@@ -75,6 +75,16 @@ final class Artemis {
         return count(consumer.getQueue(), consumer.getFilter()) > 0;
     }
 
+    /**
+     * Waits until the consumer's connection has finished its current work. Artemis answers a drain before it
+     * withdraws the credit, and meanwhile could give this consumer a message that another one is to receive.
+     */
+    void finishDrain(ServerConsumer consumer) throws Exception {
+        var link = (ProtonServerSenderContext) consumer.getProtocolContext();
+        var connection = link.getSessionContext().getAMQPConnectionContext();
+        CompletableFuture.runAsync(() -> { }, connection::runLater).get(TIMEOUT_MS, TimeUnit.MILLISECONDS);
+    }
+
     void remove(String address) throws Exception {
         if (server.getAddressInfo(SimpleString.of(address)) != null) {
             server.removeAddressInfo(SimpleString.of(address), null, true);

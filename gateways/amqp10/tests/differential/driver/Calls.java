@@ -41,7 +41,11 @@ final class Calls {
     private List<Delivery> receive(Client client, Request request) throws Exception {
         var watched = watchedConsumers.get(request.consumer());
         Callable<Boolean> hasMessage = () -> watched != null && artemis.hasMessageFor(watched);
-        return client.receive(consumers.get(request.consumer()), request, hasMessage);
+        var deliveries = client.receive(consumers.get(request.consumer()), request, hasMessage);
+        if (watched != null) {
+            artemis.finishDrain(watched);
+        }
+        return deliveries;
     }
 
     private void change(Client client, Request request) throws Exception {
