@@ -325,6 +325,17 @@ def test_no_ack_is_lost_if_a_full_queue_takes_a_batch_in_many_parts(host, home, 
     assert (row["moved"], row["possible_duplicates"]) == (536, 0)
 
 
+def test_a_run_that_ends_at_a_full_queue_leaves_no_moved_message_at_the_source(host):
+    host.send("orders", range(10, 20), arguments=QUORUM)
+    limit = {"max-length-bytes": 12, "overflow": "reject-publish"}
+    host.put(f"policies/{host.name}/small", {"pattern": "^orders$", "definition": limit})
+    assert "is full" in host.migration.run("--yes", status=1)["problems"][0]
+    assert host.arrived("orders") == list(range(10, 16))
+    with channel_to(host.url) as channel:
+        first_left = wait_until("the rest is back", lambda: channel.basic_get("orders")[2])
+    assert first_left == b"16"
+
+
 @pytest.mark.slow
 def test_temporary_queues_are_left_out_and_a_deleted_binding_is_reported(host):
     host.send("orders", [1])

@@ -82,6 +82,7 @@ class QueueMover:
 
     def reset(self) -> None:
         try:
+            # A part that was too small to remove is already in Phalanx, and must not return to the source.
             self._remove_confirmed(self.outbox.unsent(), count_min=1)
         finally:
             self._receipts.clear()

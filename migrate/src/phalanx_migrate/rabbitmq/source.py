@@ -131,9 +131,9 @@ class RabbitQueue:
                 for channel in channels:
                     channel.close()
             raise MigrationError(
-                f"RabbitMQ allowed only {len(channels)} of {count} channels ({explain(error)}). A quorum queue "
-                f"needs one for every {QUORUM_COMMAND_COUNT_MAX} messages: use a smaller --sample or fewer "
-                "--workers"
+                f"RabbitMQ allowed only {len(channels)} of {count} channels ({explain(error)}). "
+                f"A quorum queue needs one for every {QUORUM_COMMAND_COUNT_MAX} messages: "
+                "use a smaller --sample or fewer --workers"
             ) from None
         return channels
 
