@@ -81,11 +81,19 @@ pub enum Canary {
     RemovedFileAdopted,
     /// The log gives up a spare before the removal of the adopted file is synced.
     RemovalNotSynced,
+    /// The election timeout is a constant, however long a vote takes.
+    ElectionTimerFixed,
+    /// The response to a heartbeat is dropped if it arrives after the next heartbeat is due.
+    LateHeartbeatDropped,
+    /// A target keeps the inbox of a source that was deleted.
+    InboxOutlivesSource,
+    /// Remembered producers do not count against the memory of the node.
+    ProducersUncounted,
 }
 
 impl Canary {
     /// Every canary.
-    pub const ALL: [Self; 33] = [
+    pub const ALL: [Self; 37] = [
         Self::AckBeforeFsync,
         Self::DedupNotInSnapshot,
         Self::LeaseByWallClock,
@@ -119,6 +127,10 @@ impl Canary {
         Self::StartTrustsNames,
         Self::RemovedFileAdopted,
         Self::RemovalNotSynced,
+        Self::ElectionTimerFixed,
+        Self::LateHeartbeatDropped,
+        Self::InboxOutlivesSource,
+        Self::ProducersUncounted,
     ];
 
     /// Its name. Only for tests: if product code used it, the binary would contain it.
@@ -158,6 +170,10 @@ impl Canary {
             Self::StartTrustsNames => "start-trusts-names",
             Self::RemovedFileAdopted => "removed-file-adopted",
             Self::RemovalNotSynced => "removal-not-synced",
+            Self::ElectionTimerFixed => "election-timer-fixed",
+            Self::LateHeartbeatDropped => "late-heartbeat-dropped",
+            Self::InboxOutlivesSource => "inbox-outlives-source",
+            Self::ProducersUncounted => "producers-uncounted",
         }
     }
 
@@ -188,6 +204,12 @@ impl Canary {
                 | Self::RemovedFileAdopted
                 | Self::RemovalNotSynced
         )
+    }
+
+    /// Whether only a cluster's age shows this bug. The test that lives through a year looks for it.
+    #[must_use]
+    pub const fn needs_age(self) -> bool {
+        matches!(self, Self::InboxOutlivesSource | Self::ProducersUncounted)
     }
 
     /// Whether this bug is in force.

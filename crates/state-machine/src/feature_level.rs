@@ -5,7 +5,7 @@
 //! the order of the levels. A queue setting names its level in its [rule](crate::command::SETTING_RULES).
 
 /// The newest feature level that this version knows.
-pub const LEVEL: u32 = 10;
+pub const LEVEL: u32 = 11;
 
 /// Queues can migrate to other shards. Signed tokens have access entries, and there are quotas.
 pub const MIGRATION_LEVEL: u32 = 2;
@@ -164,3 +164,6 @@ pub const EVICTION_BY_ARRIVAL_LEVEL: u32 = 10;
 pub const FREE_ROUNDS_LEVEL: u32 = 10;
 /// The value log keeps segments of the log, so that large bodies are written once.
 pub const ADOPTED_SEGMENTS_LEVEL: u32 = 10;
+
+/// A deletion first delivers what is leaving the queue, and targets forget the sources that were deleted.
+pub const FINISHED_TRANSFERS_LEVEL: u32 = 11;
