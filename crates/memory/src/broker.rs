@@ -160,7 +160,7 @@ impl MemoryBroker {
             descriptors: None,
             access: AccessControl::off(Arc::clone(&executor)),
             executor,
-            log_driver: Arc::new(TaskLogDriver { sync_time: Duration::ZERO }),
+            log_driver: Arc::new(TaskLogDriver { sync_time: Arc::new(|| Duration::ZERO) }),
             authorizer: Arc::new(AllowAll),
             span_sink: None,
             resident_bytes: phalanx_server::platform::resident_bytes,

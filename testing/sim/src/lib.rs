@@ -16,6 +16,8 @@ mod random;
 mod report;
 mod run;
 mod script;
+mod slow_run;
+mod slowness;
 mod standby;
 mod trace;
 mod workload;

@@ -79,6 +79,8 @@ features! {
     FailOver = ("fail-over", 40),
     /// Transactions in the log of a topic, as the gateway for Kafka writes them.
     LogTransactions = ("log-transactions", 40),
+    /// Disks or links are steadily slow while the faults strike. Only seeds with many faults have it.
+    Slowness = ("slowness", 20),
 }
 
 /// The faults of a seed. Each kind is a feature in tables, too.
@@ -130,6 +132,9 @@ impl Mix {
             18..26 => Weather::Lasting,
             _ => Weather::Stormy,
         };
+        if weather != Weather::Stormy {
+            features.remove(&Feature::Slowness);
+        }
         let has = |feature| features.contains(&feature);
         // After a cold copy, the standbys have messages that the clients do not know of.
         let may_promote = has(Feature::Standby) && !has(Feature::ColdCopy);
@@ -158,10 +163,13 @@ pub fn names() -> Vec<&'static str> {
     Feature::ALL.iter().map(|one| one.name()).chain(Weather::ALL.map(Weather::name)).collect()
 }
 
-/// Whether a seed can have both. It has one kind of weather.
+/// Whether a seed can have both. It has one kind of weather, and slowness only with many faults.
 pub fn may_meet(one: &str, other: &str) -> bool {
-    let is_weather = |name| Weather::ALL.iter().any(|weather| weather.name() == name);
-    one == other || !(is_weather(one) && is_weather(other))
+    let weather_of = |name: &str| {
+        let named = Weather::ALL.into_iter().find(|weather| weather.name() == name);
+        named.or((name == Feature::Slowness.name()).then_some(Weather::Stormy))
+    };
+    weather_of(one).zip(weather_of(other)).is_none_or(|(one, other)| one == other)
 }
 
 #[cfg(test)]

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use phalanx_storage::fail_point::{FailPoint, WriteKind};
 
-pub use setup::three_nodes;
+pub use setup::{three_nodes, with_production_timers};
 
 use crate::history::{Bounds, Event, EventKind, FanOutEvent, Flow, Outcome, Recorder};
 use crate::invariant::{self, Violation};
@@ -21,6 +21,7 @@ use crate::nemesis::{self, Fault, FaultTarget as _, Nemesis, PlannedFault};
 use crate::net::Transport;
 use crate::random::Random;
 use crate::report::Report;
+use crate::slowness::Slowness;
 use crate::workload::{PROBE_DEADLINE, Phase, RESUME, SharedState, Workload};
 use crate::world::{MachineDefect, ProcessEnd as Ending, World};
 use crate::{determinism, endings, trace};
@@ -50,6 +51,9 @@ const STEADY_MS: u64 = 2 * PROBE_DEADLINE.as_millis() as u64 + 500;
 /// The standbys lose one member this long before the others, so that its shards are behind there, ms.
 const FIRST_LOSS_AHEAD_MS: u64 = 700;
 
+/// The faults on a slow cluster last longer, by so many of its commit times.
+const SLOW_RUN_COMMITS: u64 = 5;
+
 /// Shards after a run that adds some. The new ones are mostly idle, so the faults strike them asleep.
 const GROWN_SHARDS: u64 = 4;
 /// Shards are added within this time from the first faults, ms.
@@ -70,6 +74,15 @@ pub struct RunConfig {
     pub fail_point: Option<(FailPoint, Ending)>,
     /// A defect of all machines that no node can survive: the rules must notice it.
     pub planted: Option<MachineDefect>,
+    /// The run is one of [`crate::slow_run`], instead of the mix.
+    pub is_slow: bool,
+}
+
+impl RunConfig {
+    /// A run of the mix in which the seed decides everything.
+    pub fn new(seed: u64, transport: Transport) -> Self {
+        Self { seed, transport, nodes: None, fail_point: None, planted: None, is_slow: false }
+    }
 }
 
 /// Runs one seed. A process can do this only once, since entropy and clocks are replaced for all of it.
@@ -110,7 +123,8 @@ pub fn run(config: RunConfig) -> Report {
     // The operator's actions count only when they have happened.
     let is_given = |one: &&Feature| {
         **one < Feature::Moves
-            || matches!(one, Feature::LargeSegments | Feature::SmallDisks | Feature::LogTransactions)
+            || matches!(one, Feature::LargeSegments | Feature::SmallDisks)
+            || matches!(one, Feature::LogTransactions | Feature::Slowness)
     };
     let given = Feature::ALL.iter().filter(is_given).copied().filter(|one| mix.has(*one));
     let names = given.chain(world.seen_actions()).map(Feature::name).chain([mix.weather.name()]);
@@ -258,6 +272,15 @@ impl Run {
         }
     }
 
+    /// How slow the cluster is while the faults strike.
+    fn slowness(&self) -> Slowness {
+        if self.mix.has(Feature::Slowness) {
+            Slowness::of(self.config.seed, self.report.nodes)
+        } else {
+            Slowness::default()
+        }
+    }
+
     /// How long the safety phase lasts, its faults, and from when on sends must go on in spite of them, ms.
     fn plan(&self) -> (u64, Vec<PlannedFault>, Option<u64>) {
         if self.config.fail_point.is_some() {
@@ -265,6 +288,7 @@ impl Run {
         }
         let seed = self.config.seed;
         let mut during_ms = Random::new(seed, 6).within(self.timing.fault_phase_ms.clone());
+        during_ms += self.slowness().commit_time().as_millis() as u64 * SLOW_RUN_COMMITS;
         let members = nemesis::membership_plan(seed, during_ms).filter(|_| self.has_spare);
         let planned_changes =
             members.iter().flatten().copied().filter(|one| matches!(one.fault, Fault::Join | Fault::Drain));
@@ -316,6 +340,7 @@ impl Run {
         let mut part_ms = parts_regions.then(|| Random::new(seed, 34).within(during_ms / 3..during_ms));
         let mut first_loss_ms = part_ms.map(|at_ms| at_ms - FIRST_LOSS_AHEAD_MS);
         let mut nemesis = Nemesis::new(seed, planned);
+        self.world.slow_down(&self.slowness());
         let begin = self.world.now();
         let mut seen = self.recorder.len();
         loop {
@@ -349,6 +374,7 @@ impl Run {
                 self.report.sends_confirmed_in_fault += confirmed as u64;
             }
         }
+        self.world.slow_down(&Slowness::default());
         nemesis.heal(&mut self.world);
         if self.parted_us.is_some() {
             let count = self.world.standby_ids().len();

@@ -53,7 +53,12 @@ impl World {
     }
 
     pub fn run_until(&mut self, what: &str, holds: impl Fn(&World) -> bool) -> Outcome {
-        let until = self.now() + SCRIPT_MAX;
+        self.run_within(what, SCRIPT_MAX, holds)
+    }
+
+    /// Like [`Self::run_until`], with a limit of its own.
+    pub fn run_within(&mut self, what: &str, within: Duration, holds: impl Fn(&World) -> bool) -> Outcome {
+        let until = self.now().saturating_add(within);
         while !holds(self) {
             if self.now() > until {
                 return Err(format!("never happened: {what}\n  {}", self.describe()).into());

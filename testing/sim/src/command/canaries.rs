@@ -58,15 +58,21 @@ pub(super) fn command(words: &[&str]) -> Result<ExitCode, String> {
     let only = options.value("--only")?;
     let json = options.flag("--json");
     options.end()?;
-    let is_simulated = |canary: &Canary| !canary.needs_real_processes() && !canary.needs_crash_at_each_step();
+    let is_simulated = |canary: &Canary| {
+        !canary.needs_real_processes() && !canary.needs_crash_at_each_step() && !canary.needs_age()
+    };
     let all = Canary::ALL.into_iter().filter(is_simulated).collect();
     let canaries = only.map_or(Ok(all), |name| find(name).map(|canary| vec![canary]))?;
     let program = canary_build::build()?;
     let runner = CanaryRunner { program: &program, transport, from, seeds_max, jobs, bar: bar() };
     let rows = runner.all(&canaries);
     // A canary that nobody caught fails the command anyway, so the clean build need not run all of its seeds.
-    let needed = rows.iter().filter(|row| row.seed.is_some()).map(|row| row.seeds).max().unwrap_or(0);
-    let broken = runner.run_without_canary(needed);
+    let needed_of = |is_slow| {
+        let of_kind = canaries.iter().zip(&rows).filter(|(canary, _)| needs_slowness(**canary) == is_slow);
+        of_kind.filter(|(_, row)| row.seed.is_some()).map(|(_, row)| row.seeds).max().unwrap_or(0)
+    };
+    let needed = needed_of(false) + needed_of(true);
+    let broken = [false, true].map(|is_slow| runner.run_without_canary(needed_of(is_slow), is_slow)).concat();
     runner.bar.finish_and_clear();
     if json {
         print(&serde_json::to_string(&rows).map_err(|error| error.to_string())?);
@@ -88,6 +94,11 @@ pub(super) fn command(words: &[&str]) -> Result<ExitCode, String> {
 pub(super) fn find(name: &str) -> Result<Canary, String> {
     let found = Canary::ALL.into_iter().find(|canary| canary.name() == name);
     found.ok_or_else(|| format!("no canary {name:?}; there are {}", Canary::ALL.map(Canary::name).join(", ")))
+}
+
+/// Whether only a steadily slow cluster shows this bug.
+fn needs_slowness(canary: Canary) -> bool {
+    matches!(canary, Canary::ElectionTimerFixed | Canary::LateHeartbeatDropped)
 }
 
 fn bar() -> ProgressBar {
@@ -116,8 +127,9 @@ impl CanaryRunner<'_> {
 
     fn run_canary(&self, canary: Canary) -> Row {
         let name = canary.name();
+        let is_slow = needs_slowness(canary);
         for seed in self.from..self.from + self.seeds_max {
-            let report = self.run(seed, Some(name));
+            let report = self.run(seed, is_slow, Some(name));
             if report.verdict() == Verdict::Broken {
                 return Row {
                     canary: name,
@@ -126,9 +138,10 @@ impl CanaryRunner<'_> {
                     evidence: report.violations[0].evidence.clone(),
                     caught_by: report.violations.into_iter().map(|violation| violation.invariant).collect(),
                     replay: format!(
-                        "{} run --seed {seed} --transport {} --canary {name}",
+                        "{} run --seed {seed} --transport {} --canary {name}{}",
                         self.program.display(),
-                        self.transport.name()
+                        self.transport.name(),
+                        if is_slow { " --slow" } else { "" }
                     ),
                 };
             }
@@ -144,7 +157,7 @@ impl CanaryRunner<'_> {
     }
 
     /// Runs the first `count` seeds without a canary, and returns the reports of those that broke a rule.
-    fn run_without_canary(&self, count: u64) -> Vec<Report> {
+    fn run_without_canary(&self, count: u64, is_slow: bool) -> Vec<Report> {
         let (next, broken) = (AtomicU64::new(self.from), Mutex::new(Vec::new()));
         self.side_by_side(|| {
             loop {
@@ -152,7 +165,7 @@ impl CanaryRunner<'_> {
                 if seed >= self.from + count {
                     return;
                 }
-                let report = self.run(seed, None);
+                let report = self.run(seed, is_slow, None);
                 if report.verdict() == Verdict::Broken {
                     broken.lock().expect("no thread panics with it").push(report);
                 }
@@ -161,9 +174,8 @@ impl CanaryRunner<'_> {
         broken.into_inner().expect("no thread panics with it")
     }
 
-    fn run(&self, seed: u64, canary: Option<&str>) -> Report {
-        let order =
-            RunConfig { seed, transport: self.transport, nodes: None, fail_point: None, planted: None };
+    fn run(&self, seed: u64, is_slow: bool, canary: Option<&str>) -> Report {
+        let order = RunConfig { is_slow, ..RunConfig::new(seed, self.transport) };
         let report = match canary {
             Some(name) => run_one(self.program, &order, &["--canary", name]),
             None => run_one(self.program, &order, &[]),

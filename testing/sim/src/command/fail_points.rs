@@ -40,11 +40,9 @@ pub(super) fn command(words: &[&str]) -> Result<ExitCode, String> {
     let mut missing: Vec<RunConfig> = cases
         .zip(from..)
         .map(|(way, seed)| RunConfig {
-            seed,
-            transport,
             nodes: Some(3),
             fail_point: Some(way),
-            planted: None,
+            ..RunConfig::new(seed, transport)
         })
         .collect();
     let mut done: Vec<(RunConfig, Report)> = Vec::new();

@@ -23,9 +23,9 @@ pub use canary_build::run_as_rustc_wrapper;
 
 const USAGE: &str = "usage:
   phalanx-sim run --seed N [--transport tonic|message] [--nodes 3|5] [--trace FILE] [--json]
-                  [--fail-point NAME [--how kill|power]]             one run
+                  [--fail-point NAME [--how kill|power] | --slow]    one run
   phalanx-sim sweep --seeds N [--transport tonic|message] [--from S] [--jobs J] [--json]
-                    [--check-determinism N] [--pairs] [--planted lying-disk|jumping-clock]
+                    [--check-determinism N] [--pairs] [--planted lying-disk|jumping-clock | --slow]
                                                                      many runs, each in a process of its own
   phalanx-sim failpoints [--transport tonic|message] [--from S] [--jobs J] [--json]
                                                                      a process ends at every boundary of a persist

@@ -16,10 +16,9 @@ use crate::invariant::Violation;
 use crate::net::Transport;
 use crate::report::{Report, Verdict};
 use crate::run::RunConfig;
-use crate::world::MachineDefect;
 
-/// Seeds that once showed a bug, one per line: the number, the transport if it is not tonic, and after a `#`
-/// what the bug was.
+/// Seeds that once showed a bug, one per line: the number, the transport if it is not tonic, `slow` for
+/// a run with `--slow`, and after a `#` what the bug was.
 const REGRESSION_SEEDS: &str = include_str!("../../seeds/regress.txt");
 /// Most violations that are printed in full.
 const VIOLATIONS_PRINTED_MAX: usize = 20;
@@ -51,8 +50,6 @@ struct Summary {
     slowest_rest_ms: u64,
     twice: u64,
     violations: Vec<Report>,
-    #[serde(skip)]
-    planted: Option<MachineDefect>,
 }
 
 pub(super) fn command(words: &[&str]) -> Result<ExitCode, String> {
@@ -63,17 +60,19 @@ pub(super) fn command(words: &[&str]) -> Result<ExitCode, String> {
     let twice = options.number("--check-determinism")?.unwrap_or(0).min(seeds);
     let transport = options.transport()?;
     let planted = options.planted()?;
+    let is_slow = options.flag("--slow");
     let json = options.flag("--json");
     let shows_pairs = options.flag("--pairs");
     options.end()?;
-    let known = regression_seeds(transport)?;
+    let model = RunConfig { planted, is_slow, ..RunConfig::new(0, transport) };
+    let known = regression_seeds(model)?;
     let mut list = known.clone();
     list.extend(from..from + seeds);
     let begin = Instant::now();
-    let mut reports = run_all(&configs(&list, transport, planted), jobs)?;
+    let mut reports = run_all(&configs(&list, model), jobs)?;
     reports.sort_by_key(|report| report.seed);
     let again: Vec<u64> = (from..from + twice).collect();
-    let second = run_all(&configs(&again, transport, planted), jobs)?;
+    let second = run_all(&configs(&again, model), jobs)?;
     for other in second {
         let first = reports.iter_mut().find(|report| report.seed == other.seed).expect("it was in the list");
         if first.trace != other.trace {
@@ -83,14 +82,14 @@ pub(super) fn command(words: &[&str]) -> Result<ExitCode, String> {
     }
     let mut summary = summarize(&reports);
     (summary.regress_seeds, summary.twice) = (known.len() as u64, twice);
-    (summary.transport, summary.planted) = (transport, planted);
+    summary.transport = transport;
     summary.wall_s = begin.elapsed().as_secs_f64();
     if json {
         print(&serde_json::to_string(&summary).map_err(|error| error.to_string())?);
     } else if shows_pairs {
-        print(&format!("{}\n\n{}", summary.pairs.table(), table(&summary)));
+        print(&format!("{}\n\n{}", summary.pairs.table(), table(&summary, model)));
     } else {
-        print(&table(&summary));
+        print(&table(&summary, model));
     }
     Ok(if !summary.broken.is_empty() {
         ExitCode::FAILURE
@@ -101,32 +100,27 @@ pub(super) fn command(words: &[&str]) -> Result<ExitCode, String> {
     })
 }
 
-/// Reads the seeds that once showed a bug with this transport.
-fn regression_seeds(transport: Transport) -> Result<Vec<u64>, String> {
+/// Reads the seeds that once showed a bug in runs like `model`.
+fn regression_seeds(model: RunConfig) -> Result<Vec<u64>, String> {
     let mut seeds = Vec::new();
     for line in REGRESSION_SEEDS.lines() {
-        let mut words = line.split('#').next().unwrap_or_default().split_whitespace();
+        let mut words = line.split('#').next().unwrap_or_default().split_whitespace().peekable();
         let Some(number) = words.next() else { continue };
         let seed = number.parse().map_err(|_| format!("seeds/regress.txt: {number:?} is not a seed"))?;
-        let named = words.next().map_or(Some(Transport::default()), Transport::named);
-        let of = named.filter(|_| words.next().is_none());
-        if of.ok_or_else(|| format!("seeds/regress.txt: {line:?}"))? == transport {
+        let named =
+            words.next_if(|word| *word != "slow").map_or(Some(Transport::default()), Transport::named);
+        let is_slow = words.next_if_eq(&"slow").is_some();
+        let transport = named.filter(|_| words.next().is_none());
+        let transport = transport.ok_or_else(|| format!("seeds/regress.txt: {line:?}"))?;
+        if (transport, is_slow) == (model.transport, model.is_slow) {
             seeds.push(seed);
         }
     }
     Ok(seeds)
 }
 
-fn configs(seeds: &[u64], transport: Transport, planted: Option<MachineDefect>) -> Vec<RunConfig> {
-    let order = |seed: &u64| RunConfig { seed: *seed, transport, nodes: None, fail_point: None, planted };
-    seeds.iter().map(order).collect()
-}
-
-impl Summary {
-    /// The configuration with which a seed was run.
-    fn config(&self, seed: u64) -> RunConfig {
-        RunConfig { seed, transport: self.transport, nodes: None, fail_point: None, planted: self.planted }
-    }
+fn configs(seeds: &[u64], model: RunConfig) -> Vec<RunConfig> {
+    seeds.iter().map(|seed| RunConfig { seed: *seed, ..model }).collect()
 }
 
 fn summarize(reports: &[Report]) -> Summary {
@@ -165,12 +159,12 @@ fn summarize(reports: &[Report]) -> Summary {
     summary
 }
 
-fn table(summary: &Summary) -> String {
+fn table(summary: &Summary, model: RunConfig) -> String {
     let mut lines: Vec<String> = summary
         .violations
         .iter()
         .take(VIOLATIONS_PRINTED_MAX)
-        .map(|report| format_report(report, &summary.config(report.seed)))
+        .map(|report| format_report(report, &RunConfig { seed: report.seed, ..model }))
         .collect();
     let mut row = |name: &str, value: String| lines.push(format!("{name:<38}{value}"));
     let regress = summary.regress_seeds;
@@ -205,7 +199,7 @@ fn table(summary: &Summary) -> String {
     row("unknown (nothing shown)", format!("{} {:?}", summary.unknown.len(), summary.unknown));
     row("violations", format!("{} {:?}", summary.broken.len(), summary.broken));
     for seed in &summary.broken {
-        lines.push(format!("replay: {}", replay(&summary.config(*seed))));
+        lines.push(format!("replay: {}", replay(&RunConfig { seed: *seed, ..model })));
     }
     lines.join("\n")
 }

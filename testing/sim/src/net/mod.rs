@@ -19,6 +19,7 @@ use phalanx_server::net::transport::Listen;
 use serde::{Deserialize, Serialize};
 use turmoil::Sim;
 
+use crate::slowness::Delay;
 pub use routes::Routes;
 
 /// Longest latency of a healthy network.
@@ -44,6 +45,8 @@ pub trait Network {
     fn reset(&mut self, host: &str);
     /// Delivery takes up to this long.
     fn delay(&mut self, sim: &Sim<'static>, longest: Duration);
+    /// Every packet between two hosts takes this much longer, in both directions.
+    fn slow_link(&mut self, sim: &Sim<'static>, one: &str, other: &str, one_way: Delay);
     /// The process on `host` is about to be ended.
     fn process_ends(&mut self, host: &str);
     /// Delivers what is due at `now`.

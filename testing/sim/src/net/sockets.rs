@@ -23,7 +23,8 @@ use tonic::transport::{Endpoint, Uri};
 use tower::service_fn;
 use turmoil::Sim;
 
-use super::{HostNetwork, Network};
+use super::{HostNetwork, LATENCY_MAX, LATENCY_MIN, Network};
+use crate::slowness::Delay;
 use crate::trace;
 
 /// A simulated socket as tokio and tonic want it.
@@ -97,6 +98,11 @@ impl Network for Sockets {
 
     fn delay(&mut self, sim: &Sim<'static>, longest: Duration) {
         sim.set_max_message_latency(longest);
+    }
+
+    fn slow_link(&mut self, sim: &Sim<'static>, one: &str, other: &str, one_way: Delay) {
+        sim.set_link_latency(one, other, LATENCY_MIN + one_way.shortest());
+        sim.set_link_max_message_latency(one, other, LATENCY_MAX + one_way.longest());
     }
 
     fn process_ends(&mut self, _: &str) {

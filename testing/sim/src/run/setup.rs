@@ -137,6 +137,11 @@ pub fn three_nodes(seed: u64, transport: Transport) -> Setup {
     plain(seed, Some(3), &Timing::of(transport))
 }
 
+/// The cluster of a seed, with the heartbeats and election timeouts of production on either network.
+pub fn with_production_timers(seed: u64, nodes: Option<u64>) -> Setup {
+    plain(seed, nodes, &Timing::of(Transport::Tonic))
+}
+
 /// Most pages of messages are large enough for this value log, and a few checkpoints fill one of its files.
 fn value_log_limits(seed: u64) -> ValueLogLimits {
     let mut random = Random::new(seed, 31);

@@ -213,7 +213,7 @@ fn clients_of(feature: Feature) -> (u64, &'static [Role]) {
         Feature::Moves | Feature::Shards | Feature::Members | Feature::Standby | Feature::ColdCopy => {
             (0, &[])
         }
-        Feature::LargeSegments | Feature::SmallDisks | Feature::FailOver => (0, &[]),
+        Feature::LargeSegments | Feature::SmallDisks | Feature::FailOver | Feature::Slowness => (0, &[]),
     }
 }
 

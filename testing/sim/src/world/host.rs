@@ -14,7 +14,6 @@ use phalanx_server::net::transport::Listen;
 use phalanx_server::node::Node;
 use phalanx_server::node::platform::Platform;
 use phalanx_server::platform::SystemEntropy;
-use phalanx_server::platform::threads::{TaskExecutor, TaskLogDriver};
 use phalanx_server::routing::node_state::NodeState;
 use phalanx_server::routing::remote_command::run_on_leader;
 use phalanx_state_machine::command::{Command, CommandKind, MoveQueue, NodeState as Life, SetNode};
@@ -24,15 +23,13 @@ use phalanx_storage::disk::{Disk, SimDisk};
 use tokio::sync::Notify;
 
 use super::clock::{SimClock, WallError};
+use super::slow::DiskSpeed;
 use crate::net::{HostNetwork, Network};
+use crate::random::Random;
 use crate::trace;
 
 /// Deadline of a command that the catalog's leader must carry out.
 const CHANGE_DEADLINE: Duration = Duration::from_secs(2);
-/// Simulated time that one write with its sync takes.
-const SYNC_TIME: Duration = Duration::from_micros(500);
-/// Simulated time that a blocking job takes.
-const JOB_TIME: Duration = Duration::from_millis(1);
 
 /// Where a node keeps its data, its log, and its value log.
 pub(super) const DATA: &str = "/data";
@@ -110,6 +107,7 @@ pub struct SimMachine {
     config: NodeConfig,
     raft: RaftOptions,
     pub disk: Arc<SimDisk>,
+    pub(super) speed: DiskSpeed,
     /// Its checkpoints.
     pub store: Arc<SimStore>,
     network: Arc<dyn HostNetwork>,
@@ -172,6 +170,7 @@ impl SimMachine {
             raft: setup.raft.clone(),
             store: Arc::new(SimStore::new(disk.clone(), Path::new(VALUES), setup.value_log)),
             disk: Arc::new(disk),
+            speed: DiskSpeed::new(Random::new(seed, 300 + id)),
             network: network.host_network(&name(id)),
             wall: WallError::default(),
             process: Arc::default(),
@@ -243,7 +242,7 @@ impl SimMachine {
         trace::record(&format!("start {}", self.name()));
         self.process.lock().starts += 1;
         let (name, telling) = (self.name(), Arc::clone(&self.process));
-        let executor: Arc<dyn Executor> = Arc::new(TaskExecutor { job_time: JOB_TIME });
+        let executor: Arc<dyn Executor> = Arc::new(self.speed.clone());
         let engine = match self.store.open() {
             Ok(engine) => engine,
             Err(error) => return self.refuse(&error).await,
@@ -259,7 +258,7 @@ impl SimMachine {
             descriptors: None,
             access: AccessControl::off(Arc::clone(&executor)),
             executor,
-            log_driver: Arc::new(TaskLogDriver { sync_time: SYNC_TIME }),
+            log_driver: Arc::new(self.speed.log_driver()),
             authorizer: Arc::new(AllowAll),
             span_sink: None,
             resident_bytes: || None,

@@ -12,6 +12,7 @@ mod host;
 mod inspect;
 mod regions;
 mod sleep;
+mod slow;
 
 pub use host::{Setup, SimMachine};
 
@@ -32,6 +33,7 @@ use crate::determinism;
 use crate::history::{EventKind, Recorder, Replica};
 use crate::mix::Feature;
 use crate::net::{HostNetwork, LATENCY_MAX, LATENCY_MIN, Network, Routes, Transport};
+use crate::slowness::Slowness;
 use crate::trace;
 
 /// Interval between two samples of the replicas.
@@ -77,6 +79,7 @@ pub struct World {
     clients_left: Arc<AtomicUsize>,
     /// Links that a partition cuts: from which host, and to which.
     cuts: Vec<(String, String)>,
+    slowness: Slowness,
     next_sample: Duration,
     sleep: sleep::SleepWatch,
     last_samples: BTreeMap<(u64, u64), Replica>,
@@ -158,6 +161,7 @@ impl World {
             clients_left: Arc::default(),
             cuts: Vec::new(),
             sleep: sleep::SleepWatch::new(&setup.raft),
+            slowness: Slowness::default(),
             next_sample: Duration::ZERO,
             last_samples: BTreeMap::new(),
             failing_power: BTreeMap::new(),

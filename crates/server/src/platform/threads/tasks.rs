@@ -30,11 +30,13 @@ impl Executor for TaskExecutor {
 }
 
 /// Runs the log's committer as a task, with the same steps in the same order as the thread of production.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone)]
 pub struct TaskLogDriver {
-    /// How long one write with its sync takes.
-    pub sync_time: Duration,
+    /// Returns how long the next write with its sync takes.
+    pub sync_time: Arc<SyncTime>,
 }
+
+type SyncTime = dyn Fn() -> Duration + Send + Sync;
 
 struct CommitterTask {
     task: AbortHandle,
@@ -43,12 +45,12 @@ struct CommitterTask {
 
 impl LogDriver for TaskLogDriver {
     fn start(&self, wal: Arc<Wal>, on_fatal: Arc<dyn Fn(String) + Send + Sync>) -> Box<dyn CommitterHandle> {
-        let sync_time = self.sync_time;
+        let sync_time = Arc::clone(&self.sync_time);
         let pending = Arc::new(Notify::new());
         let waker = Arc::clone(&pending);
         wal.on_pending(Arc::new(move || waker.notify_one()));
         let task = tokio::spawn(async move {
-            if let Err(error) = commit_loop(&wal, &pending, sync_time).await {
+            if let Err(error) = commit_loop(&wal, &pending, &*sync_time).await {
                 on_fatal(format!("the write-ahead log has failed: {error}"));
             }
         });
@@ -56,11 +58,17 @@ impl LogDriver for TaskLogDriver {
     }
 }
 
-async fn commit_loop(wal: &Wal, pending: &Notify, sync_time: Duration) -> Result<(), phalanx_storage::Error> {
+async fn commit_loop(
+    wal: &Wal,
+    pending: &Notify,
+    sync_time: &SyncTime,
+) -> Result<(), phalanx_storage::Error> {
     let mut marked = false;
     let mut prepared = false;
     loop {
-        tokio::time::sleep(sync_time).await;
+        if !wal.is_idle() {
+            tokio::time::sleep(sync_time()).await;
+        }
         match wal.commit_pending() {
             Ok(true) => {
                 marked = false;
@@ -92,6 +100,8 @@ async fn commit_loop(wal: &Wal, pending: &Notify, sync_time: Duration) -> Result
         if !marked {
             wal.mark_idle()?;
             marked = true;
+            // The mark is synced, too, and the next batch waits for that.
+            tokio::time::sleep(sync_time()).await;
         }
     }
 }

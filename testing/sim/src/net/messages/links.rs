@@ -18,6 +18,7 @@ use super::frames::CallEnd;
 use super::listener::Arrival;
 use crate::net::{LATENCY_MAX, LATENCY_MIN};
 use crate::random::Random;
+use crate::slowness::Delay;
 
 /// Index of a host, in the order in which they were named.
 pub(super) type HostId = usize;
@@ -44,6 +45,8 @@ pub(super) struct State {
     pub random: Random,
     pub now_ns: u64,
     pub latency_max_ns: u64,
+    /// What packets take beyond that, by the hosts at the two ends.
+    slow_links: BTreeMap<(HostId, HostId), Delay>,
     last_id: u64,
     hosts: Vec<String>,
     pub cuts: BTreeSet<(HostId, HostId)>,
@@ -63,6 +66,7 @@ impl Links {
             random: Random::new(seed, 8),
             now_ns: 0,
             latency_max_ns: LATENCY_MAX.as_nanos() as u64,
+            slow_links: BTreeMap::new(),
             last_id: 0,
             hosts: Vec::new(),
             cuts: BTreeSet::new(),
@@ -155,6 +159,10 @@ impl Links {
 
     pub(super) fn delay(&self, longest: Duration) {
         self.with(|state| state.latency_max_ns = longest.as_nanos() as u64);
+    }
+
+    pub(super) fn slow_down(&self, one: HostId, other: HostId, one_way: Delay) {
+        self.with(|state| state.slow_links.extend([((one, other), one_way), ((other, one), one_way)]));
     }
 
     /// Delivers what is due.
@@ -270,6 +278,9 @@ impl State {
     pub(super) fn send(&mut self, connection: ConnectionId, from: usize, packet: Packet) {
         let latency = self.random.within(LATENCY_MIN.as_nanos() as u64..self.latency_max_ns + 1);
         let Some(known) = self.connections.get_mut(&connection) else { return };
+        let hosts = (known.ends[CALLER].host, known.ends[LISTENER].host);
+        let slowness = self.slow_links.get(&hosts).copied().unwrap_or_default();
+        let latency = latency + slowness.draw(&mut self.random).as_nanos() as u64;
         let end = &mut known.ends[from];
         if !end.open && !matches!(packet, Packet::Bye | Packet::Welcome) {
             return;

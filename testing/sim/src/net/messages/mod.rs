@@ -32,6 +32,7 @@ use tonic::transport::Endpoint;
 use turmoil::Sim;
 
 use super::{HostNetwork, Network};
+use crate::slowness::Delay;
 use caller::Caller;
 use links::{HostId, Links};
 use listener::Listener;
@@ -76,6 +77,11 @@ impl Network for Messages {
 
     fn delay(&mut self, _: &Sim<'static>, longest: Duration) {
         self.links.delay(longest);
+    }
+
+    fn slow_link(&mut self, _: &Sim<'static>, one: &str, other: &str, one_way: Delay) {
+        let (one, other) = (self.host(one), self.host(other));
+        self.links.slow_down(one, other, one_way);
     }
 
     fn process_ends(&mut self, host: &str) {
