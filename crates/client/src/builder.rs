@@ -127,7 +127,9 @@ impl ClientBuilder {
     /// Sets how long the client waits for a response on a stream before it fails over to another node. An
     /// attempt of a unary call may take twice as long. Default: 3 s.
     ///
-    /// The client fails over sooner if another node reports a new leader.
+    /// The client fails over sooner if another node reports a new leader. For a minute after a response has
+    /// taken more than half of the timeout, it is up to four times as long, so that a slow cluster gets the time
+    /// that it needs.
     pub fn stall_timeout(mut self, timeout: Duration) -> Self {
         self.settings.stall_timeout = timeout;
         self
@@ -307,6 +309,7 @@ impl ClientBuilder {
         let router = Router::new(&addresses, self.settings.clone(), channels, credentials)?;
         let entropy = Entropy::new(self.seed);
         let shared = Shared {
+            stall_backoff: Arc::default(),
             known_parts: Arc::default(),
             home_uids: Arc::default(),
             send_guard: None,

@@ -77,6 +77,9 @@ impl Shared {
                 outcome = tokio::time::timeout_at(until, rpc(target.clone(), until)) => match outcome {
                     Ok(Ok(response)) => {
                         self.router.record_success(&target);
+                        if call.expects_prompt_reply {
+                            self.stall_backoff.record(begin.elapsed(), self.settings.stall_timeout);
+                        }
                         return Ok(response.into_inner());
                     }
                     Ok(Err(status)) => Failure::from_status(&status),
@@ -165,6 +168,9 @@ impl Shared {
 
     /// Reports a failed attempt to the router, which may then choose another node.
     pub(crate) fn update_router(&self, queue: Option<&QueueKey>, target: &Target, failure: &Failure) {
+        if let Some(waited) = failure.stalled_for {
+            self.stall_backoff.record(waited, self.settings.stall_timeout);
+        }
         if failure.is_transport {
             self.router.record_failure(target);
         } else if failure.class != ErrorClass::Refused

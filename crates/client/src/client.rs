@@ -34,6 +34,7 @@ use crate::receiver::Receiver;
 use crate::request::SharedRequester;
 use crate::router::{QueueKey, Router, Target};
 use crate::send_guard::SendGuard;
+use crate::stall::StallBackoff;
 use crate::trace::{self, TraceSource};
 use crate::transaction::Transaction;
 use crate::transaction_home::HomeUids;
@@ -66,6 +67,7 @@ pub(crate) struct Shared {
     pub(crate) router: Router,
     pub(crate) entropy: Entropy,
     pub(crate) settings: Settings,
+    pub(crate) stall_backoff: Arc<StallBackoff>,
     pub(crate) metrics: Option<Arc<dyn Metrics>>,
     pub(crate) traceparent: Option<TraceSource>,
     /// The highest feature level that the cluster has reported so far.
@@ -317,12 +319,14 @@ impl Shared {
     }
 
     pub(crate) fn new_call<'a>(&self, queue: Option<&'a QueueKey>, idempotency: Idempotency) -> Call<'a> {
+        // A call that cannot be retried gains nothing by giving up before its deadline.
+        let is_only_attempt = idempotency == Idempotency::NotIdempotent;
         Call {
             queue,
             only_target: None,
             idempotency,
             deadline: Instant::now() + self.settings.request_deadline,
-            attempt_max: self.attempt_max(),
+            attempt_max: if is_only_attempt { self.settings.request_deadline } else { self.attempt_max() },
             expects_prompt_reply: true,
             outcome_unknown: None,
         }
@@ -331,7 +335,17 @@ impl Shared {
     /// The timeout of one unary attempt. It is longer than a stream's stall timeout, because the node itself
     /// may be waiting for an election.
     pub(crate) fn attempt_max(&self) -> Duration {
-        self.settings.stall_timeout * 2
+        self.stall_timeout() * 2
+    }
+
+    /// How long closing a consumer may take now.
+    pub(crate) fn close_deadline(&self) -> Duration {
+        limits::CLOSE_DEADLINE * self.stall_backoff.factor()
+    }
+
+    /// How long a stream waits for a response now.
+    pub(crate) fn stall_timeout(&self) -> Duration {
+        self.settings.stall_timeout.saturating_mul(self.stall_backoff.factor())
     }
 }
 

@@ -31,6 +31,10 @@ pub const SEND_DEADLINE: Duration = Duration::from_secs(30);
 pub const SETTLE_DEADLINE: Duration = Duration::from_secs(30);
 /// Default time to wait for a node's response before the client fails over to another node.
 pub const STALL_TIMEOUT: Duration = Duration::from_secs(3);
+/// While responses are slow, the stall timeout and a consumer's [`CLOSE_DEADLINE`] grow up to this multiple.
+pub(crate) const STALL_FACTOR_MAX: u32 = 4;
+/// How long after the last slow response they stay longer.
+pub(crate) const STALL_REMEMBERED: Duration = Duration::from_secs(60);
 /// How long to wait for a leader's response before asking other nodes whether there is a new leader. It is
 /// also the interval between these probes.
 pub const DOUBT_AFTER: Duration = Duration::from_millis(300);

@@ -3,7 +3,33 @@
 use std::pin::Pin;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::{Instant, Sleep};
+
+use crate::limits;
+
+/// Lengthens a client's stall timeout while responses are slow. On a cluster whose commits take longer than the
+/// timeout, every retry would otherwise be given up just like the first attempt.
+#[derive(Default)]
+pub(crate) struct StallBackoff(Mutex<Option<(u32, Instant)>>);
+
+impl StallBackoff {
+    /// The number by which the stall timeout is multiplied now.
+    pub(crate) fn factor(&self) -> u32 {
+        let last = *self.0.lock();
+        last.filter(|(_, at)| at.elapsed() < limits::STALL_REMEMBERED).map_or(1, |(factor, _)| factor)
+    }
+
+    /// Records that a response has taken `waited`, or has not come in that time, with a stall timeout of
+    /// `base`. The timeout becomes twice that time, so many calls that stall together count once.
+    pub(crate) fn record(&self, waited: Duration, base: Duration) {
+        let enough = (1..limits::STALL_FACTOR_MAX).find(|factor| base.saturating_mul(*factor) / 2 >= waited);
+        if enough != Some(1) {
+            let factor = enough.unwrap_or(limits::STALL_FACTOR_MAX).max(self.factor());
+            *self.0.lock() = Some((factor, Instant::now()));
+        }
+    }
+}
 
 /// A response timeout that reuses one timer instead of creating one for each request.
 pub(crate) struct Stall {
@@ -48,6 +74,20 @@ impl Stall {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn each_stall_doubles_the_timeout_up_to_a_limit_and_for_a_while() {
+        let (backoff, base) = (StallBackoff::default(), Duration::from_secs(3));
+        let stall = |factor: u32| {
+            backoff.record(base * factor, base);
+            backoff.factor()
+        };
+        backoff.record(base / 2, base);
+        assert_eq!(backoff.factor(), 1);
+        assert_eq!([1, 1, 2, 4, 1].map(stall), [2, 2, 4, 4, 4]);
+        tokio::time::advance(limits::STALL_REMEMBERED).await;
+        assert_eq!(backoff.factor(), 1);
+    }
 
     #[tokio::test(start_paused = true)]
     async fn progress_puts_the_end_off() {

@@ -38,6 +38,8 @@ pub(crate) struct Failure {
     pub(crate) is_transport: bool,
     /// The retry delay that the server asked for.
     pub(crate) retry_after: Option<Duration>,
+    /// If the node did not respond in time, how long the client has waited.
+    pub(crate) stalled_for: Option<Duration>,
 }
 
 impl Failure {
@@ -49,6 +51,7 @@ impl Failure {
             class: ErrorClass::OutcomeUnknown,
             is_transport: true,
             retry_after: None,
+            stalled_for: Some(after),
         }
     }
 
@@ -60,6 +63,7 @@ impl Failure {
             class: ErrorClass::OutcomeUnknown,
             is_transport: true,
             retry_after: None,
+            stalled_for: None,
         }
     }
 
@@ -71,6 +75,7 @@ impl Failure {
             class: ErrorClass::OutcomeUnknown,
             is_transport: true,
             retry_after: None,
+            stalled_for: None,
         }
     }
 
@@ -82,6 +87,7 @@ impl Failure {
             class: ErrorClass::OutcomeUnknown,
             is_transport: true,
             retry_after: None,
+            stalled_for: None,
         }
     }
 
@@ -91,7 +97,13 @@ impl Failure {
             Some(info) if info.domain == DOMAIN && info.reason == "LEASE_OVER" => {
                 let token = info.metadata.get("token").and_then(|token| token.parse().ok()).unwrap_or(0);
                 let error = Error::LeaseOver { token };
-                Self { error, class: ErrorClass::Refused, is_transport: false, retry_after }
+                Self {
+                    error,
+                    class: ErrorClass::Refused,
+                    is_transport: false,
+                    retry_after,
+                    stalled_for: None,
+                }
             }
             Some(info) if info.domain == DOMAIN => {
                 Self::from_reason(&info.reason, status.message(), retry_after)
@@ -132,7 +144,7 @@ impl Failure {
             "OUTCOME_UNKNOWN" | "INTERNAL" => (ErrorClass::OutcomeUnknown, Error::OutcomeUnknown { message }),
             other => (ErrorClass::Refused, Error::Other { reason: other.to_owned(), message, retry_after }),
         };
-        Self { error, class, is_transport: false, retry_after }
+        Self { error, class, is_transport: false, retry_after, stalled_for: None }
     }
 
     /// A status from the transport, a proxy, or a server that is not Phalanx.
@@ -140,7 +152,13 @@ impl Failure {
         let message = describe(status);
         if never_connected(status) {
             let error = Error::Unavailable { message };
-            return Self { error, class: ErrorClass::Retryable, is_transport: true, retry_after };
+            return Self {
+                error,
+                class: ErrorClass::Retryable,
+                is_transport: true,
+                retry_after,
+                stalled_for: None,
+            };
         }
         let (class, is_transport, error) = match status.code() {
             Code::InvalidArgument | Code::OutOfRange => {
@@ -170,7 +188,7 @@ impl Failure {
             | Code::Unavailable
             | Code::DataLoss => (ErrorClass::OutcomeUnknown, true, Error::OutcomeUnknown { message }),
         };
-        Self { error, class, is_transport, retry_after }
+        Self { error, class, is_transport, retry_after, stalled_for: None }
     }
 }
 

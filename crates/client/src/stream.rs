@@ -33,7 +33,8 @@ impl Shared {
         F: Future<Output = Result<S, Failure>>,
     {
         let target = self.router.target(queue).await;
-        let limit = self.settings.stall_timeout;
+        let limit = self.stall_timeout();
+        let begin = Instant::now();
         let mut leader_probe = LeaderProbe::new(&self.router, queue, &target);
         leader_probe.set_waiting(true);
         let failure = tokio::select! {
@@ -41,6 +42,7 @@ impl Shared {
             outcome = tokio::time::timeout(limit, open(target.clone())) => match outcome {
                 Ok(Ok(stream)) => {
                     self.router.record_success(&target);
+                    self.stall_backoff.record(begin.elapsed(), self.settings.stall_timeout);
                     return Ok(stream);
                 }
                 Ok(Err(failure)) => failure,

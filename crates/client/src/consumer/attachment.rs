@@ -14,11 +14,12 @@ use super::shared_window::SharedWindow;
 use super::stream_core::{Reconnect, StreamCore};
 use super::worker::ConsumerWorker;
 use super::{ConsumerBuilder, Delivery};
+use crate::client::Shared;
 use crate::error::Error;
 use crate::id::Id;
-use crate::limits;
 
 pub(super) struct Attachment {
+    shared: Arc<Shared>,
     pub(super) in_flight: Arc<InFlight>,
     settle_queue: Arc<SettleQueue>,
     task: AbortOnDropHandle<Result<(), Error>>,
@@ -48,6 +49,7 @@ impl ConsumerBuilder {
         let holder = (self.queue.clone(), consumer_id);
         let settle_queue = Arc::new(SettleQueue::new(holder, self.settle_deadline, metrics));
         let auto_ack = self.auto_ack;
+        let shared = self.shared.clone();
         let worker = ConsumerWorker {
             shared: self.shared.clone(),
             queue: self.queue.clone(),
@@ -60,7 +62,7 @@ impl ConsumerBuilder {
             StreamCore::open(self, consumer_id, Reconnect::Always, None, |attach| worker.fill_attach(attach))
                 .await?;
         let task = AbortOnDropHandle::new(tokio::spawn(worker.run(core)));
-        Ok(Attachment { in_flight, settle_queue, task, auto_ack })
+        Ok(Attachment { shared, in_flight, settle_queue, task, auto_ack })
     }
 }
 
@@ -97,7 +99,7 @@ impl Attachment {
         }
         self.in_flight.close();
         self.settle_queue.work.notify_one();
-        match tokio::time::timeout(limits::CLOSE_DEADLINE, &mut self.task).await {
+        match tokio::time::timeout(self.shared.close_deadline(), &mut self.task).await {
             Ok(Ok(result)) => result,
             Ok(Err(_)) | Err(_) => {
                 Err(Error::OutcomeUnknown { message: String::from("closing the consumer timed out") })

@@ -86,7 +86,7 @@ impl AttachedStream {
         let Some(attached) = &first.attached else {
             return Err(Failure::broken_protocol(&target.address, "the first frame is not `attached`"));
         };
-        let stall_timeout = options.shared.settings.stall_timeout;
+        let stall_timeout = options.shared.stall_timeout();
         let leader_probe = LeaderProbe::new(&options.shared.router, &options.queue, &target).into_owned();
         Ok(Box::new(Self {
             target,

@@ -105,7 +105,7 @@ impl DeliveryStream {
     pub async fn pause(&mut self, kept_token: u64) -> Result<(), Error> {
         let later = v1::TokenRange { first: kept_token.saturating_add(1), last: END.last };
         let release = vec![Action::Release.into_wire(vec![later, END])];
-        let limit = self.core.options.shared.settings.stall_timeout;
+        let limit = self.core.options.shared.stall_timeout();
         if tokio::time::timeout(limit, self.release_in_stream(release.clone())).await == Ok(Ok(())) {
             return Ok(());
         }

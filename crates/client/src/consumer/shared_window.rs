@@ -137,7 +137,7 @@ impl SharedWindow {
                 });
                 let is_late = timeout(PULL_WAIT, &mut drained).await.is_err();
                 room.free();
-                if is_late && timeout(worker.shared.settings.stall_timeout, drained).await.is_err() {
+                if is_late && timeout(worker.shared.stall_timeout(), drained).await.is_err() {
                     return;
                 }
             }

@@ -124,7 +124,7 @@ impl ConsumerWorker {
                 () = self.settle_queue.work.notified(), if !interest.has_request => continue,
                 // For a part of a partitioned queue: the pull loop returns only if the node has stalled.
                 Some(()) = OptionFuture::from(pull.as_mut()), if !close_sent => {
-                    core.fail(|address| Failure::stalled(address, self.shared.settings.stall_timeout));
+                    core.fail(|address| Failure::stalled(address, self.shared.stall_timeout()));
                     Step::Broken
                 }
             };

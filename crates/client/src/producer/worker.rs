@@ -129,7 +129,8 @@ impl ProducerWorker {
     /// producer is closed and its window is empty.
     async fn run_stream(&self, stream: OpenStream, backoff: &mut Backoff) -> Option<StreamEnd> {
         let OpenStream { target, frames, mut responses } = stream;
-        let mut stall = Stall::new(self.shared.settings.stall_timeout);
+        let stall_timeout = self.shared.stall_timeout();
+        let mut stall = Stall::new(stall_timeout);
         let mut leader_probe = LeaderProbe::new(&self.shared.router, &self.queue, &target);
         let mut writable = true;
         loop {
@@ -154,7 +155,7 @@ impl ProducerWorker {
                     Err(status) => Failure::from_status(&status).into(),
                 },
                 () = stall.elapsed(), if awaits_response => {
-                    Failure::stalled(&target.address, self.shared.settings.stall_timeout).into()
+                    Failure::stalled(&target.address, stall_timeout).into()
                 }
                 // A partitioned leader does not close the stream. The probe notices before the stall timeout.
                 () = leader_probe.leader_changed(), if awaits_response => {

@@ -142,7 +142,7 @@ impl Watcher {
     async fn open(&self) -> Result<(Target, Streaming<v1::WatchRecordsResponse>), Failure> {
         let target = self.shared.router.any_node();
         // The node may be waiting for an election.
-        let limit = self.shared.settings.stall_timeout * 2;
+        let limit = self.shared.stall_timeout() * 2;
         let mut client = records_client(&target);
         let failure = match tokio::time::timeout(limit, client.watch_records(self.request.clone())).await {
             Ok(Ok(answer)) => {
