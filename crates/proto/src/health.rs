@@ -70,6 +70,10 @@ pub enum ConditionKind {
     StandbyLags,
     /// The node cannot fetch the keys of its OpenID Connect issuer.
     IssuerUnreachable,
+    /// Every recent write to the node's log was slow.
+    SlowDisk,
+    /// Every recent round trip to another node was slow.
+    SlowLink,
 }
 
 impl ConditionKind {
@@ -80,6 +84,8 @@ impl ConditionKind {
         Self::Unreached,
         Self::LinkBroken,
         Self::LeaderUnreached,
+        Self::SlowLink,
+        Self::SlowDisk,
         Self::DiskHangs,
         Self::DiskRecovers,
         Self::DiskNearlyFull,
@@ -127,6 +133,8 @@ impl ConditionKind {
             Self::LeaderUnreached => "leader_unreached",
             Self::StandbyLags => "standby_lags",
             Self::IssuerUnreachable => "issuer_unreachable",
+            Self::SlowDisk => "slow_disk",
+            Self::SlowLink => "slow_link",
             Self::Other => "other",
         }
     }
@@ -203,6 +211,8 @@ impl ConditionKind {
             Self::LeaderUnreached => "it does not reach the leader of every group",
             Self::StandbyLags => "a standby is more than a minute behind, or has no known lag",
             Self::IssuerUnreachable => "it cannot fetch the keys of the issuer of tokens",
+            Self::SlowDisk => "its disk is slow",
+            Self::SlowLink => "its link to another node is slow",
             Self::Other => "in trouble",
         }
     }

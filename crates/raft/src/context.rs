@@ -150,15 +150,16 @@ pub struct GroupSpec {
     pub peers: Vec<PeerNode>,
 }
 
-/// Limits and intervals. The defaults suit a local network.
+/// Limits and intervals. The times are those of a fast cluster, and grow with its [`Pace`](crate::Pace).
 #[derive(Clone, Debug)]
 pub struct RaftOptions {
     /// Time between two heartbeats of a leader.
     pub heartbeat: Duration,
-    /// The minimum election timeout: how long a follower waits without a leader before it asks for votes.
+    /// The minimum election timeout: how long the first follower waits after its leader's lease, before it
+    /// asks for votes.
     pub election_min: Duration,
-    /// The maximum election timeout. It is also the leader's lease, during which a voter rejects other
-    /// candidates.
+    /// The election timeout of the last follower. It is also the leader's lease, during which a voter rejects
+    /// other candidates.
     pub election_max: Duration,
     /// The maximum number of entries in one append request.
     pub append_entries_max: u64,

@@ -3,34 +3,32 @@
 //! A follower notices a silent leader only after the election timeout. But when a process is killed, the
 //! kernel resets its connections and refuses new ones. So each node keeps a streaming call open to every
 //! peer. If that call breaks *and* a new connection is refused, the process is gone. Each follower of a
-//! leader on that node then revokes the lease of its vote, and starts a pre-vote. It wins only if a majority
-//! has revoked the lease as well, so one broken connection changes nothing. Because leases can be revoked
-//! like this, reads do not rely on them.
+//! leader on that node then revokes its lease, and starts a pre-vote. It wins only if a majority has revoked
+//! the lease as well, so one broken connection changes nothing.
+//!
+//! While the call is open, the node pings the peer to learn the cluster's [`Pace`](crate::Pace).
 //!
 //! Invariant: neither a clean end of the call nor a peer that still accepts connections ever starts an
 //! election.
 
 use std::collections::BTreeMap;
+use std::convert::Infallible;
 use std::error::Error as _;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver as _;
-use openraft::raft::TransferLeaderRequest;
 use parking_lot::Mutex;
 use phalanx_proto::raft::v1;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
-use crate::group::Group;
 use crate::groups::Groups;
 use crate::idle_timer::sleep_about;
 use crate::runtime;
-use crate::transport::connections::WatchState;
-use crate::types::Vote;
+use crate::transport::connections::{PeerConnection, WatchState};
 
 /// How often the memberships are checked for peers to watch.
 const MEMBERS_INTERVAL: Duration = Duration::from_millis(250);
@@ -39,17 +37,16 @@ const WATCH_PAUSE: Duration = Duration::from_millis(100);
 /// The number of attempts to connect to a peer that neither refuses nor responds. After that, the election
 /// timeout decides.
 const PROBES_MAX: u32 = 5;
-/// How long one attempt may take.
+/// How long one attempt may take on a fast cluster.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(200);
 /// Pause between attempts.
 const PROBE_PAUSE: Duration = Duration::from_millis(10);
-/// The delay between the first election attempts of two followers, so that they do not split the vote. A
-/// first attempt often fails: the other follower has not revoked its lease yet, or has the longer log. A
-/// pre-vote changes nothing, so a retry can follow soon.
+/// The pause between two pings of a peer.
+const PING_INTERVAL: Duration = Duration::from_secs(1);
+/// A ping without a response for this long is given up, and is no sample.
+const PING_TIMEOUT: Duration = Duration::from_secs(3);
+/// The delay between the first election attempts of two followers, so that they do not split the vote.
 const STAGGER_MIN: Duration = Duration::from_millis(5);
-/// The delay backs off exponentially up to this, for slow networks. It jumps to this once a follower asks for
-/// real votes, which have to be synced.
-const STAGGER_MAX: Duration = Duration::from_millis(40);
 /// The minimum delay for each group on the node, because a node's elections queue behind each other. Earlier
 /// attempts would only lengthen that queue, and split votes.
 const STAGGER_PER_GROUP: Duration = Duration::from_micros(250);
@@ -91,12 +88,18 @@ async fn watch_peer(groups: &Arc<Groups>, address: &str) {
             Ok(call) => {
                 *peer.watch.lock() = WatchState::Open;
                 let mut responses = call.into_inner();
-                let (state, broken) = loop {
-                    match responses.message().await {
-                        Ok(Some(_)) => {}
-                        Ok(None) => break (WatchState::Closed, None),
-                        Err(status) => break (WatchState::BrokeAt(Instant::now()), Some(status)),
+                let ended = async {
+                    loop {
+                        match responses.message().await {
+                            Ok(Some(_)) => {}
+                            Ok(None) => break (WatchState::Closed, None),
+                            Err(status) => break (WatchState::BrokeAt(Instant::now()), Some(status)),
+                        }
                     }
+                };
+                let (state, broken) = tokio::select! {
+                    ended = ended => ended,
+                    never = measure(groups, &peer) => match never {},
                 };
                 *peer.watch.lock() = state;
                 broken
@@ -113,9 +116,23 @@ async fn watch_peer(groups: &Arc<Groups>, address: &str) {
             && is_process_gone(groups, address).await
         {
             tracing::warn!(peer = address, %status, "a peer's process is gone");
-            groups.replace_leaders_at(address);
+            revoke_leases(groups, address);
         }
         tokio::time::sleep(WATCH_PAUSE).await;
+    }
+}
+
+/// Measures the round trips to a peer, and asks it how slow its disk is.
+async fn measure(groups: &Groups, peer: &PeerConnection) -> Infallible {
+    let mut control = peer.control.clone();
+    loop {
+        let began_at = Instant::now();
+        let ping = control.ping(v1::PingRequest { cluster_id: groups.cluster().to_bytes().to_vec().into() });
+        if let Ok(Ok(response)) = tokio::time::timeout(PING_TIMEOUT, ping).await {
+            peer.round_trips.record(began_at);
+            *peer.sync_time.lock() = Duration::from_micros(response.into_inner().sync_time_us.into());
+        }
+        sleep_about(PING_INTERVAL).await;
     }
 }
 
@@ -125,7 +142,7 @@ pub(crate) async fn is_process_gone(groups: &Groups, address: &str) -> bool {
     for _ in 0..PROBES_MAX {
         let mut probe = groups.connections().probe(address);
         let ping = probe.ping(v1::PingRequest { cluster_id: cluster_id.clone().into() });
-        match tokio::time::timeout(PROBE_TIMEOUT, ping).await {
+        match tokio::time::timeout(groups.pace().allow_link(PROBE_TIMEOUT), ping).await {
             Ok(Ok(_)) => return false,
             Ok(Err(status)) if is_refused(&status) => return true,
             // The connection was reset while the process was ending, or it is slow: retry.
@@ -151,70 +168,14 @@ fn is_refused(status: &Status) -> bool {
     false
 }
 
-/// Tries to replace a leader whose process is gone. This node has `group_count` groups.
-pub(crate) async fn replace_leader(group: Arc<Group>, address: String, group_count: u32) {
-    let Some(Candidacy { vote, rank, followers }) = candidacy(&group, &address).await else { return };
-    // A transfer of leadership to the dead leader itself has only one effect: it ends the lease of the vote
-    // that this replica gave it.
-    let withdraw = TransferLeaderRequest::new(vote, vote.leader_id.voted_for, None);
-    if group.raft().handle_transfer_leader(withdraw).await.is_err() {
-        return;
-    }
-    group.sleep.withdraw(vote);
-    // The other followers notice at different times, so this one retries until the election timeout takes
-    // over anyway. Followers pause for different times, so that two which have split the vote do not collide
-    // again.
-    let until = Instant::now() + group.options().election_max * 2;
-    let mut stagger = STAGGER_MIN.max(STAGGER_PER_GROUP * group_count);
-    let stagger_max = STAGGER_MAX.max(stagger);
-    tokio::time::sleep(stagger * rank).await;
-    let mut last_seen = vote;
-    while Instant::now() < until {
-        let Some(now) = current_vote(&group).await else { return };
-        if now.committed && now != vote {
-            return;
+/// Revokes the lease of every leader at `address`, whose process is gone.
+fn revoke_leases(groups: &Groups, address: &str) {
+    let stagger = STAGGER_MIN.max(STAGGER_PER_GROUP * groups.count() as u32);
+    for group in groups.all() {
+        let metrics = group.raft().server_metrics().borrow_watched().clone();
+        let leader = metrics.membership_config.membership().get_node(&metrics.vote.leader_id.voted_for);
+        if metrics.vote.committed && leader.is_some_and(|peer| peer.address == address) {
+            group.revoke_lease(metrics.vote, Some(stagger));
         }
-        // A follower that has asked for votes since the last attempt gets this round.
-        if now == last_seen {
-            // With a pre-vote: without a majority that withdrew too, not even the term changes.
-            if group.raft().trigger().elect(true).await.is_err() {
-                return;
-            }
-        } else {
-            last_seen = now;
-            stagger = stagger_max;
-        }
-        tokio::time::sleep(stagger * (followers + rank)).await;
-        stagger = (stagger * 2).min(stagger_max);
     }
-}
-
-/// What a follower needs to know to succeed a dead leader.
-struct Candidacy {
-    /// The vote for that leader.
-    vote: Vote,
-    /// This replica's rank among the voters that may succeed the leader.
-    rank: u32,
-    /// Number of these voters.
-    followers: u32,
-}
-
-/// `None` if this group is not led from `address`, or this replica is no follower that votes.
-async fn candidacy(group: &Group, address: &str) -> Option<Candidacy> {
-    let vote = current_vote(group).await?;
-    let leader = vote.leader_id.voted_for;
-    let metrics = group.raft().metrics().borrow_watched().clone();
-    let members = metrics.membership_config.membership();
-    let is_led_there =
-        vote.committed && members.get_node(&leader).is_some_and(|peer| peer.address == address);
-    if !is_led_there || metrics.state != ServerState::Follower {
-        return None;
-    }
-    let followers: Vec<u64> = members.voter_ids().filter(|voter| *voter != leader).collect();
-    let rank = followers.iter().position(|voter| *voter == group.replica())?;
-    Some(Candidacy { vote, rank: u32::try_from(rank).ok()?, followers: u32::try_from(followers.len()).ok()? })
-}
-
-async fn current_vote(group: &Group) -> Option<Vote> {
-    group.raft().with_raft_state(|state| *state.vote_ref()).await.ok()
 }

@@ -76,17 +76,17 @@ fn append_response(data: &[u8]) -> bool {
         decode::<v1::AppendResponse>(data).and_then(|answer| wire::decode_append_result(answer).ok());
     let Some(result) = decoded else { return false };
     let once = wire::encode_append_result(&result);
-    let again = wire::decode_append_result(once).expect("what was encoded decodes");
+    let again = wire::decode_append_result(once.clone()).expect("what was encoded decodes");
     assert_eq!(wire::encode_append_result(&again), once);
     true
 }
 
 fn vote_request(data: &[u8]) -> bool {
     let Some(message) = decode::<v1::VoteRequest>(data) else { return false };
-    let Ok(request) = wire::decode_vote_request(&message) else { return false };
-    let once = wire::encode_vote_request(route(), &request, message.pre_vote);
-    let again = wire::decode_vote_request(&once).expect("what was encoded decodes");
-    assert_eq!(wire::encode_vote_request(route(), &again, message.pre_vote), once);
+    let Ok((request, kind)) = wire::decode_vote_request(&message) else { return false };
+    let once = wire::encode_vote_request(route(), &request, kind);
+    let (again, kind) = wire::decode_vote_request(&once).expect("what was encoded decodes");
+    assert_eq!(wire::encode_vote_request(route(), &again, kind), once);
     true
 }
 

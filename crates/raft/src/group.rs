@@ -33,12 +33,14 @@ use tonic::Status;
 use crate::checkpoint::reader::CheckpointReader;
 use crate::codec::Body;
 use crate::context::{GroupSpec, NodeContext, RaftOptions};
+use crate::election::lease::Lease;
 use crate::error::{ChangeError, ProposeError};
 use crate::groups::Groups;
 use crate::log_store::LogStore;
 use crate::machine_store::MachineStore;
 use crate::membership::leadership::Leadership;
 use crate::opaque::Opaque;
+use crate::pace::Pace;
 use crate::progress::LastHeartbeat;
 use crate::proposal::{ProposalBudget, ProposalHandle, RETRY_AFTER};
 use crate::sleep::Sleep;
@@ -76,6 +78,7 @@ pub struct Group {
     pub(crate) is_silent: AtomicBool,
     /// Whether the replica has stopped its timers because the group is idle.
     pub(crate) sleep: Arc<Sleep>,
+    pub(crate) lease: Lease,
     pub(crate) last_heartbeat: parking_lot::Mutex<Option<LastHeartbeat>>,
 }
 
@@ -154,7 +157,8 @@ impl Group {
         let newest_receive = Arc::new(AtomicU64::new(0));
         let read_back_lock = tokio::sync::Mutex::default();
         let is_silent = AtomicBool::new(false);
-        let sleep = Arc::new(Sleep::new(raft.clone(), &options));
+        let sleep = Arc::new(Sleep::new(&raft, Arc::clone(groups.connections()), &options));
+        let lease = Lease::new(options.election_max);
         Self {
             spec,
             options,
@@ -171,6 +175,7 @@ impl Group {
             stop,
             is_silent,
             sleep,
+            lease,
             last_heartbeat: parking_lot::Mutex::default(),
         }
     }
@@ -199,6 +204,12 @@ impl Group {
         &self.options
     }
 
+    /// How slow the cluster is.
+    #[must_use]
+    pub fn pace(&self) -> Pace {
+        self.connections.pace()
+    }
+
     /// Sets the initial members of a new group. It is idempotent, and may be called on any of them.
     ///
     /// # Errors
@@ -211,9 +222,7 @@ impl Group {
             match self.raft.initialize(members).await {
                 // It has a log or a vote already, so the group was initialized before.
                 Ok(()) | Err(RaftError::APIError(InitializeError::NotAllowed(_))) => Ok(()),
-                Err(RaftError::APIError(error @ InitializeError::NotInMembers(_))) => {
-                    Err(ChangeError::Refused(error.to_string()))
-                }
+                Err(RaftError::APIError(error)) => Err(ChangeError::Refused(error.to_string())),
                 Err(RaftError::Fatal(_)) => Err(ChangeError::Stopped { group: self.id() }),
             }
         })
@@ -274,10 +283,9 @@ impl Group {
                 return Err(overloaded);
             }
             let permit = self.budget.acquire(body.len()).ok_or(overloaded)?;
-            // openraft's lease expires while an idle group sleeps, and it accepts no writes without one. If
-            // the group falls asleep just after this check, its lease is still valid, and the entry wakes it.
-            if self.sleep.may_lack_lease() {
-                Box::pin(self.wake()).await;
+            // If the group falls asleep just after this, the entry ends its claims, which wakes it.
+            if self.is_asleep() {
+                self.sleep.end();
             }
             let (responder, result) = ProgressResponder::complete_only();
             // openraft checks the term again when it appends, because leadership may have changed since the
@@ -286,10 +294,12 @@ impl Group {
             if write.await.is_err() {
                 return Err(ProposeError::Stopped { group });
             }
-            let result = async move { result.await.ok() };
+            let given_up = self.lease.given_up();
+            let result = async move { given_up.run_until_cancelled(result).await?.ok() };
             let node_of =
                 |forward: &ForwardToLeader<Types>| forward.leader_node.as_ref().map(|peer| peer.node);
-            Ok(ProposalHandle::new(group, permit, self.options.proposal_timeout, result, node_of))
+            let timeout = self.pace().allow(self.options.proposal_timeout);
+            Ok(ProposalHandle::new(group, permit, timeout, result, node_of))
         })
     }
 
@@ -310,13 +320,15 @@ impl Group {
     /// and never relies on a lease.
     ///
     /// # Errors
-    /// When this replica is not the leader, or no quorum responds within `deadline`.
+    /// When this replica is not the leader, or no quorum responds within `deadline`, which a slow cluster
+    /// extends.
     pub fn read_barrier(&self, deadline: Duration) -> BoxFuture<'_, Result<(), ProposeError>> {
         Box::pin(async move {
             if Canary::StaleReads.is_planted() {
                 return Ok(());
             }
             let group = self.id();
+            let deadline = self.pace().allow(deadline);
             let until = Instant::now() + deadline;
             let option = LinearizerOption::from(ReadPolicy::ReadIndex).with_wait_timeout(deadline);
             // While a read waits, heartbeats are sent immediately instead of being batched.

@@ -5,7 +5,8 @@
 //! A node has at most one replica of each group.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
+use std::time::Duration;
 
 use futures::future::BoxFuture;
 use openraft::async_runtime::watch::WatchReceiver as _;
@@ -26,16 +27,25 @@ use crate::error::OpenError;
 use crate::group::Group;
 use crate::log_store::LogStore;
 use crate::membership::leadership::{self, Leadership};
+use crate::pace::Pace;
 use crate::runtime;
 use crate::transport::MESSAGE_BYTES_MAX;
-use crate::transport::client::{AddressOf, ClientFactory};
+use crate::transport::client::ClientFactory;
 use crate::transport::connections::{Connections, WatchState};
 use crate::transport::server::PeerService;
 use crate::types::Raft;
-use crate::{failover, recover, sleep, watchdog};
+use crate::{election, failover, recover, sleep, watchdog};
 
 /// Messages that may wait for the Raft task of one group.
 const API_QUEUE: u64 = 4096;
+/// openraft's own lease, which must never end: see [`crate::election`].
+const ENDLESS_LEASE: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
+/// How long the target of a leadership transfer waits until it has synced the leader's whole log.
+const TRANSFER_SYNC_TIMEOUT: Duration = Duration::from_secs(5);
+/// The number of consecutive syncs that must all be slow before a disk counts as slow.
+const SLOW_SYNC_COUNT: usize = 4;
+/// The number of consecutive pings, one a second, that must all be slow before a link counts as slow.
+const SLOW_PING_COUNT: usize = 8;
 /// Rows of a discarded replica deleted in one slice.
 const DISCARD_ROWS: usize = 5_000;
 
@@ -155,6 +165,32 @@ impl Groups {
         failover::is_process_gone(self, address).await
     }
 
+    /// How slow the cluster is.
+    #[must_use]
+    pub fn pace(&self) -> Pace {
+        self.connections.pace()
+    }
+
+    /// The time that a write to this node's log usually takes, until it is durable.
+    #[must_use]
+    pub fn usual_sync_time(&self) -> Duration {
+        self.connections.own_syncs.usual()
+    }
+
+    /// The time that every recent write to this node's log has taken at least, until it was durable.
+    #[must_use]
+    pub fn steady_sync_time(&self) -> Duration {
+        self.connections.own_syncs.shortest(SLOW_SYNC_COUNT)
+    }
+
+    /// The time that every recent round trip to a peer has taken at least.
+    #[must_use]
+    pub fn steady_round_trip(&self, address: &str) -> Duration {
+        self.connections
+            .get(address)
+            .map_or(Duration::ZERO, |peer| peer.round_trips.shortest(SLOW_PING_COUNT))
+    }
+
     /// Whether no replica of this node is awake.
     #[must_use]
     pub fn are_all_asleep(&self) -> bool {
@@ -175,6 +211,10 @@ impl Groups {
             // responses must find it.
             group.raft().run();
             runtime::spawn(replica_maintenance::run(Arc::clone(&group)));
+            if !self.context.options.is_standby {
+                let timers = election::run(Arc::clone(&group));
+                runtime::spawn(group.stop.clone().run_until_cancelled_owned(timers));
+            }
             self.start_node_tasks();
             if self.stop.is_cancelled() {
                 // A concurrent shutdown has missed this group. Shut it down in a new task, because the
@@ -211,10 +251,9 @@ impl Groups {
             spec.replica,
             options.append_bytes_max,
             Arc::clone(&context.on_fatal),
-        );
-        let addresses = Arc::new(OnceLock::new());
+        )
+        .measured_by(Arc::clone(&self.connections.own_syncs));
         let network = ClientFactory {
-            addresses: Arc::clone(&addresses),
             connections: Arc::clone(&self.connections),
             cluster: context.cluster,
             group: spec.group,
@@ -225,13 +264,6 @@ impl Groups {
         let config = config_of(options, spec.group).map_err(|error| refused(error.to_string()))?;
         let built = Raft::build(spec.replica, Arc::new(config), network, log.clone(), store.clone()).await;
         let raft = built.map_err(|fatal| refused(fatal.to_string()))?;
-        let members = raft.server_metrics();
-        let address_of = move |replica: ReplicaId| {
-            let metrics = members.borrow_watched();
-            metrics.membership_config.membership().get_node(&replica).map(|peer| peer.address.clone())
-        };
-        // Nothing else sets this.
-        let _ = addresses.set(Box::new(address_of) as Box<AddressOf>);
         let stop = self.stop.child_token();
         let (current, leadership) = watch::channel(Leadership::default());
         store.set_leadership(leadership.clone());
@@ -247,10 +279,9 @@ impl Groups {
         let stop = group.stop.clone();
         let group = group.id();
         let on_fatal = Arc::clone(&self.context.on_fatal);
-        let lease = self.context.options.election_max;
         let heartbeat = self.context.options.heartbeat;
         runtime::spawn(async move {
-            let ended = leadership::track(raft, &sleep, group, lease, heartbeat, current).await;
+            let ended = leadership::track(raft, &sleep, group, heartbeat, current).await;
             if let Some(fatal) = ended
                 && !stop.is_cancelled()
             {
@@ -296,16 +327,6 @@ impl Groups {
             }
         }
         addresses
-    }
-
-    /// Tries to replace the leader of every group that is led from `address`.
-    pub(crate) fn replace_leaders_at(&self, address: &str) {
-        let group_count = self.count() as u32;
-        for group in self.all() {
-            let stop = group.stop.clone();
-            let replace = failover::replace_leader(group, address.to_owned(), group_count);
-            runtime::spawn(async move { stop.run_until_cancelled(replace).await });
-        }
     }
 
     /// Completes when the node shuts its groups down.
@@ -390,14 +411,16 @@ impl Drop for OpeningGuard {
 }
 
 fn config_of(options: &RaftOptions, group: RaftGroupId) -> Result<Config, openraft::ConfigError> {
-    let ms = |duration: std::time::Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
+    let ms = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
     let config = Config {
         cluster_name: format!("group-{group}"),
+        // `crate::election` triggers heartbeats and elections.
+        enable_tick: false,
+        enable_elect: false,
         heartbeat_interval: ms(options.heartbeat),
-        election_timeout_min: ms(options.election_min),
-        election_timeout_max: ms(options.election_max),
-        enable_pre_vote: Some(true),
-        // A restarted leader needs a new election, because its lease may have expired long ago.
+        election_timeout_min: ms(TRANSFER_SYNC_TIMEOUT.max(options.election_min)),
+        election_timeout_max: ms(ENDLESS_LEASE),
+        // A restarted leader asks for pre-votes like any other replica, so that it deposes no successor.
         enable_leader_restore: Some(false),
         // If the newest batch of a follower's WAL is corrupted before another follows, recovery drops it as a
         // torn write. The leader then sends those entries again. Without this option, openraft would stop the
@@ -408,25 +431,8 @@ fn config_of(options: &RaftOptions, group: RaftGroupId) -> Result<Config, openra
         replication_lag_threshold: u64::MAX,
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: u64::MAX,
-        // The queue for notifications keeps its default size: ticks fill it while the Raft task waits for a
-        // disk, and if it was full, the task could never continue.
         api_channel_size: Some(API_QUEUE),
         ..Config::default()
     };
     config.validate()
-}
-
-#[cfg(test)]
-mod tests {
-    use std::time::Duration;
-
-    use super::*;
-    use crate::runtime::GRID;
-
-    #[test]
-    fn ticks_of_an_hour_find_room_while_the_raft_task_waits_for_a_disk() {
-        let config = config_of(&RaftOptions::default(), 1).unwrap();
-        let ticks = Duration::from_secs(3600).as_millis() / GRID.as_millis();
-        assert!(u128::from(config.notification_channel_size.unwrap()) >= ticks);
-    }
 }

@@ -11,10 +11,16 @@ use crate::groups::Groups;
 
 /// The spacing of the moments at which these timers fire.
 const STEP: Duration = Duration::from_millis(250);
+/// The spacing of the moments at which short timers fire. The heartbeats of all groups are sent together at
+/// these: with the default interval of 100 ms at every second one, even if a timer fires up to 10 ms late.
+const TICK: Duration = Duration::from_millis(55);
 /// [`Groups::survey_pause`] is multiplied by the number of groups divided by this, up to
 /// [`SURVEY_STRETCH_MAX`].
 const GROUPS_PER_STRETCH: usize = 32;
 const SURVEY_STRETCH_MAX: usize = 4;
+
+/// The moment from which steps and ticks are counted.
+static ORIGIN: OnceLock<Instant> = OnceLock::new();
 
 impl Groups {
     /// The polling interval for a task that checks every group for a rare condition. It grows with the number
@@ -30,9 +36,22 @@ pub async fn sleep_about(duration: Duration) {
     tokio::time::sleep_until(in_about(duration)).await;
 }
 
+/// Waits until [`tick_after`].
+pub(crate) async fn until_tick_after(duration: Duration) {
+    tokio::time::sleep_until(tick_after(duration)).await;
+}
+
+/// The first tick that is at least `duration` away. The ticks of different nodes are not aligned, because
+/// their processes do not start together.
+pub(crate) fn tick_after(duration: Duration) -> Instant {
+    let origin = *ORIGIN.get_or_init(Instant::now);
+    let exact = Instant::now() + duration;
+    let past_tick_ns = exact.saturating_duration_since(origin).as_nanos() % TICK.as_nanos();
+    exact + Duration::from_nanos(((TICK.as_nanos() - past_tick_ns) % TICK.as_nanos()) as u64)
+}
+
 /// The instant at which [`sleep_about`] would return.
 pub(crate) fn in_about(duration: Duration) -> Instant {
-    static ORIGIN: OnceLock<Instant> = OnceLock::new();
     let exact = Instant::now() + duration;
     if duration < STEP {
         return exact;
@@ -59,5 +78,19 @@ mod tests {
         }
         ends.dedup();
         assert!(ends.len() <= 2);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn short_waits_that_begin_apart_end_together_and_never_early() {
+        let wait = Duration::from_secs(3600);
+        let mut ends = Vec::new();
+        for _ in 0..4 {
+            tokio::time::advance(Duration::from_millis(7)).await;
+            let end = tick_after(wait);
+            assert!((wait..wait + TICK).contains(&(end - Instant::now())));
+            ends.push(end);
+        }
+        ends.dedup();
+        assert!(ends.len() <= 2, "28 ms have at most two ticks");
     }
 }

@@ -14,6 +14,7 @@ mod context;
 mod cut;
 pub mod damage;
 mod digest_history;
+mod election;
 mod error;
 mod failover;
 #[doc(hidden)]
@@ -28,6 +29,7 @@ mod offline_replica;
 mod opaque;
 #[cfg(test)]
 mod openraft_suite;
+mod pace;
 mod progress;
 mod proposal;
 mod recover;
@@ -55,6 +57,7 @@ pub use membership::leadership::Leadership;
 pub use membership::membership_change::{ChangeStep, TargetReplica};
 pub use offline_replica::OfflineReplica;
 pub use opaque::Opaque;
+pub use pace::Pace;
 pub use progress::ReplicaProgress;
 pub use proposal::ProposalHandle;
 pub use snapshot::copies::CopyProgress;

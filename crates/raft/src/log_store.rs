@@ -4,7 +4,7 @@
 //! Entries are readable as soon as `append` returns. openraft learns that they are durable from the WAL's
 //! callback, which runs on the commit thread. Truncations and purges do not wait for a sync: the WAL keeps
 //! the order of operations, so they are durable before anything that is acknowledged later. Only saving a
-//! vote waits.
+//! new vote waits.
 //!
 //! Invariant: a full disk or an overloaded WAL causes a wait, never an error, because openraft stops the
 //! group on any storage error.
@@ -21,10 +21,12 @@ use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
 use openraft::{OptionalSend, RaftTypeConfig};
 use phalanx_storage::wal::{DurableCallback, LogEntry, Wal};
 use tokio::sync::oneshot;
+use tokio::time::Instant;
 
 use crate::blocking;
 use crate::codec::{decode_entry, decode_vote, encode_payload, encode_vote};
 use crate::context::{Executor, FatalError};
+use crate::pace::Latency;
 use crate::types::{Entry, LogId, Types, Vote, log_id, position};
 use crate::unreadable_entries::UnreadableEntries;
 
@@ -52,6 +54,8 @@ pub(crate) struct LogStore {
     unreadable: Arc<UnreadableEntries>,
     /// Whether the Raft task is blocked until its vote is durable.
     is_saving_vote: Arc<AtomicBool>,
+    /// How long entries and votes take until they are durable.
+    sync_times: Arc<Latency>,
     on_fatal: Arc<dyn Fn(FatalError) + Send + Sync>,
 }
 
@@ -76,8 +80,14 @@ impl LogStore {
             append_bytes_max,
             unreadable: Arc::default(),
             is_saving_vote: Arc::default(),
+            sync_times: Arc::default(),
             on_fatal,
         }
+    }
+
+    /// Records the times of this log's writes in `sync_times`, which the groups of a node share.
+    pub(crate) fn measured_by(self, sync_times: Arc<Latency>) -> Self {
+        Self { sync_times, ..self }
     }
 
     pub(crate) fn unreadable(&self) -> &Arc<UnreadableEntries> {
@@ -196,7 +206,10 @@ impl LogStore {
         let flushed = Arc::new(parking_lot::Mutex::new(Some(flushed)));
         loop {
             let slot = Arc::clone(&flushed);
+            let sync_times = Arc::clone(&self.sync_times);
+            let began_at = Instant::now();
             let done: DurableCallback = Box::new(move |result| {
+                sync_times.record(began_at);
                 if let Some(flushed) = slot.lock().take() {
                     flushed.io_completed(result.map_err(io_error));
                 }
@@ -225,8 +238,8 @@ impl RaftLogReader<Types> for LogStore {
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
         let entries = self.read_by(Wal::read_for_peer, start..end, self.append_bytes_max).await?;
-        // A concurrent purge may have removed the first entries. The follower's WAL would reject entries
-        // after a gap, and its process would stop.
+        // A purge that bypassed openraft may have removed the first entries. The follower's WAL would reject
+        // entries after a gap, and its process would stop.
         let starts_at_range = entries.first().is_none_or(|first| first.log_id.index == start);
         Ok(if starts_at_range { entries } else { Vec::new() })
     }
@@ -269,6 +282,18 @@ impl RaftLogStorage<Types> for LogStore {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
+        // The same vote is saved again, marked as committed, when its candidate has won. Raft needs only the
+        // term and the candidate to survive a crash, and those are durable already. Not waiting saves the
+        // leader and its voters a sync each in every election.
+        if self.read_vote().await?.is_some_and(|durable| durable.leader_id == vote.leader_id) {
+            self.wal.save_vote(
+                self.group,
+                encode_vote(vote, self.replica),
+                self.report_failure("save a vote"),
+            );
+            return Ok(());
+        }
+        let began_at = Instant::now();
         let (done, saved) = oneshot::channel();
         let done: DurableCallback = Box::new(move |result| {
             // openraft stops waiting only when the group is closed.
@@ -278,6 +303,7 @@ impl RaftLogStorage<Types> for LogStore {
         self.is_saving_vote.store(true, Ordering::Relaxed);
         let saved = saved.await;
         self.is_saving_vote.store(false, Ordering::Relaxed);
+        self.sync_times.record(began_at);
         match saved {
             Ok(result) => result.map_err(io_error),
             Err(_) => Err(io::Error::other("the log was closed before the vote was saved")),

@@ -143,9 +143,7 @@ impl Group {
             let append =
                 wire::decode_append(v1::Append { ballot, previous, committed: Some(last), entries })?;
             let response = self.raft().append_entries(append).await.map_err(failed)?;
-            if !response.is_success() {
-                return Err(failed(format!("entries were refused: {response}")));
-            }
+            response.map_err(|refusal| failed(format!("entries were refused: {refusal}")))?;
             let wait = self.raft().wait(None);
             wait.applied_index_at_least(Some(last.index), "a standby applies").await.map_err(failed)?;
             tokio::time::sleep(self.wait_after(bytes)).await;

@@ -39,7 +39,6 @@ openraft::declare_raft_types!(
         NodeId = u64,
         Node = PeerNode,
         LeaderId = openraft::impls::leader_id_std::LeaderId<u64, u64>,
-        AsyncRuntime = crate::runtime::Runtime,
 );
 
 pub(crate) type Entry = EntryOf<Types>;

@@ -5,8 +5,8 @@
 //! regularly. If one does not respond, the log and the metrics say so. If it stays unresponsive although the
 //! WAL is working, the process exits, as after a failed sync, and a restart repairs it.
 //!
-//! Invariant: a full or hung disk never makes the watchdog stop the process, because a task that waits for
-//! the disk will continue.
+//! Invariant: a full, hung or slow disk never makes the watchdog stop the process, because a task that waits
+//! for the disk will continue. Neither does a task that makes progress, however long its queue is.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,6 +26,8 @@ use crate::groups::Groups;
 const SILENT_AFTER: u32 = 2;
 /// The number of consecutive missed pings, sent while the WAL was working, after which the process exits.
 const STUCK_AFTER: u32 = 6;
+/// A log whose writes take this long may be all that a task waits for.
+const SLOW_SYNC: Duration = Duration::from_secs(1);
 /// A sleeping group, whose task has nothing to hang on, is pinged only once in this many rounds.
 const ASLEEP_ROUNDS: u64 = 12;
 
@@ -49,11 +51,14 @@ pub(crate) async fn run(groups: Arc<Groups>, stop: CancellationToken) {
         else {
             return;
         };
-        let log_works = progress.is_working(&context.wal);
+        let is_log_slow = groups.connections().own_syncs.expected() >= SLOW_SYNC;
+        let log_works = progress.is_working(&context.wal) && !is_log_slow;
         missed_answers.retain(|group: &RaftGroupId, _| open.iter().any(|one| one.id() == *group));
         for (group, answered) in open.iter().zip(answers) {
             let missed: &mut MissedAnswers = missed_answers.entry(group.id()).or_default();
-            let state = missed.record(answered, log_works);
+            let position = (context.wal.state(group.id()).last, group.progress().applied);
+            let has_moved = missed.position.replace(position).is_some_and(|before| before != position);
+            let state = missed.record(answered || has_moved, log_works);
             let was_silent = group.is_silent.swap(state != TaskState::Responsive, Ordering::Relaxed);
             match state {
                 TaskState::Responsive if was_silent => {
@@ -96,12 +101,14 @@ struct MissedAnswers {
     asked: u32,
     /// How many of the last ones were made while the log worked.
     while_log_works: u32,
+    /// The term and index of the last entry in the group's log, and its applied index, at the last ping.
+    position: Option<(Option<(u64, u64)>, u64)>,
 }
 
 impl MissedAnswers {
     fn record(&mut self, answered: bool, log_works: bool) -> TaskState {
         if answered {
-            *self = Self::default();
+            *self = Self { position: self.position, ..Self::default() };
             return TaskState::Responsive;
         }
         self.asked += 1;

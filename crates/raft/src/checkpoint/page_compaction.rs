@@ -19,7 +19,7 @@ use crate::checkpoint::replica_maintenance;
 use crate::group::Group;
 use crate::groups::Groups;
 use crate::idle_timer::sleep_about;
-use crate::runtime::until_tick_after;
+use crate::idle_timer::until_tick_after;
 
 /// The pause between two scans of a replica. A page is rewritten only after it has been unchanged for this
 /// long.

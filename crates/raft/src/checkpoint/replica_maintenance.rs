@@ -22,7 +22,7 @@ use crate::blocking;
 use crate::group::Group;
 use crate::groups::Groups;
 use crate::idle_timer::sleep_about;
-use crate::runtime::until_tick_after;
+use crate::idle_timer::until_tick_after;
 
 /// How often a group checks for work. All groups of the process check at the same moments.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);

@@ -8,7 +8,7 @@ use phalanx_state_machine::command::Batch;
 use prost::Message as _;
 
 use super::{CodecError, membership};
-use crate::types::{Entry, PeerNode, log_id};
+use crate::types::{Entry, Membership, log_id};
 
 /// The maximum body size of one entry, in bytes: enough for a batch of 20 MiB and its framing.
 pub const ENTRY_BYTES_MAX: usize = 24 * 1024 * 1024;
@@ -68,7 +68,7 @@ impl fmt::Display for Body {
 }
 
 /// Encodes an entry's payload for the log and the wire.
-pub(crate) fn encode_payload(payload: &EntryPayload<Body, u64, PeerNode>) -> Bytes {
+pub(crate) fn encode_payload(payload: &EntryPayload<Body, Membership>) -> Bytes {
     match payload {
         EntryPayload::Blank => Bytes::from_static(&[KIND_BLANK]),
         EntryPayload::Normal(body) => body.0.clone(),

@@ -15,9 +15,9 @@ use phalanx_state_machine::ids::{NodeId, RaftGroupId, ReplicaId};
 use tokio::sync::watch;
 
 use crate::context::FatalError;
-use crate::runtime::until_tick_after;
+use crate::idle_timer::until_tick_after;
 use crate::sleep::Sleep;
-use crate::types::{Raft, Types, Vote};
+use crate::types::{Raft, Types};
 
 /// A replica's view of its group's leadership.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -32,9 +32,8 @@ pub struct Leadership {
 
 type Metrics = openraft::RaftMetrics<Types>;
 
-/// Derives the leadership from openraft's metrics. `vouched` is the vote whose lease is kept alive by a
-/// sleeping group's claims instead of heartbeats.
-fn leadership_of(metrics: &Metrics, lease: Duration, vouched: Option<Vote>) -> Leadership {
+/// Derives the leadership from openraft's metrics, and from the claims of a sleeping group.
+fn leadership_of(metrics: &Metrics, lease: Duration, is_vouched_for: bool) -> Leadership {
     let members = metrics.membership_config.membership();
     let leader = metrics.current_leader.and_then(|replica| {
         let node = members.get_node(&replica)?.node;
@@ -45,8 +44,7 @@ fn leadership_of(metrics: &Metrics, lease: Duration, vouched: Option<Vote>) -> L
         && metrics.current_leader == Some(metrics.id);
     let is_only_voter = members.voter_ids().eq([metrics.id]);
     let acknowledged = metrics.last_quorum_acked.as_ref().map(|at| at.elapsed());
-    let has_quorum =
-        is_only_voter || vouched == Some(metrics.vote) || acknowledged.is_some_and(|age| age < lease);
+    let has_quorum = is_only_voter || is_vouched_for || acknowledged.is_some_and(|age| age < lease);
     Leadership { term: metrics.current_term, leader, is_leader: is_raft_leader && has_quorum }
 }
 
@@ -56,20 +54,26 @@ pub(crate) async fn track(
     raft: Raft,
     sleep: &Sleep,
     group: RaftGroupId,
-    lease: Duration,
     heartbeat: Duration,
     current: watch::Sender<Leadership>,
 ) -> Option<FatalError> {
     let mut server = raft.server_metrics();
     let mut data = raft.data_metrics();
+    let mut votes = raft.watch_vote_progress();
+    let mut last_role = None;
     loop {
-        let vouched = sleep.vouched_leader();
-        let (now, candidate, stopped) = {
+        let synced_vote = votes.get();
+        let is_vouched_for = synced_vote.is_some_and(|vote| sleep.is_vouched_for(vote));
+        let lease = sleep.lease();
+        let (now, state, vote, stopped) = {
             let metrics = raft.metrics();
             let metrics = metrics.borrow_watched();
-            let candidate = metrics.state == ServerState::Leader;
-            (leadership_of(&metrics, lease, vouched), candidate, metrics.running_state.clone().err())
+            let now = leadership_of(&metrics, lease, is_vouched_for);
+            (now, metrics.state, metrics.vote, metrics.running_state.clone().err())
         };
+        if last_role.replace((state, vote)) != Some((state, vote)) {
+            sleep.end();
+        }
         if let Some(fatal) = stopped {
             current.send_if_modified(|old| std::mem::take(&mut old.is_leader));
             return match fatal {
@@ -80,7 +84,9 @@ pub(crate) async fn track(
             };
         }
         // Only a leader that waits for its first acknowledgement follows every change of the data metrics.
-        let waits_for_quorum = candidate && !now.is_leader;
+        let waits_for_quorum = state == ServerState::Leader && !now.is_leader;
+        // The server metrics of a follower change with every append, so it follows only its vote.
+        let is_following = state != ServerState::Leader && now.leader.is_some() && synced_vote == Some(vote);
         current.send_if_modified(|old| {
             let changed = *old != now;
             *old = now;
@@ -88,10 +94,8 @@ pub(crate) async fn track(
         });
         let is_asleep = sleep.is_asleep() && !waits_for_quorum;
         let open = tokio::select! {
-            changed = server.changed() => {
-                sleep.end();
-                changed.is_ok()
-            }
+            changed = server.changed(), if !is_following => changed.is_ok(),
+            changed = votes.changed(), if is_following => changed.is_ok(),
             // A sleeping leader wakes when a follower is silent for a lease.
             () = sleep.until_awake(), if is_asleep => true,
             changed = data.changed(), if waits_for_quorum => changed.is_ok(),

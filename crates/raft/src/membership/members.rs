@@ -23,7 +23,7 @@ use crate::types::{Membership, PeerNode, Types};
 const READY_TIMEOUT: Duration = Duration::from_secs(1);
 /// Pause between two checks of the target.
 const READY_PAUSE: Duration = Duration::from_millis(5);
-/// Entries that the next leader may lack when leadership is transferred to it.
+/// Committed entries that the next leader may lack when leadership is transferred to it.
 const LAG_MAX: u64 = 1;
 /// How long a new replica may take to catch up, snapshot included.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(300);
@@ -38,7 +38,7 @@ enum Readiness {
 impl Group {
     /// Transfers leadership to another voter. Finish your proposals first: none is accepted until the next
     /// leader is known, and a transfer cannot be cancelled. It starts only once the target has responded to
-    /// one of the last two heartbeats and lacks at most one entry.
+    /// one of the last two heartbeats and lacks at most one committed entry.
     ///
     /// # Errors
     /// `Refused`: the target is not ready, and this replica still leads. `Timeout`: the target was asked to
@@ -48,9 +48,9 @@ impl Group {
             if to == self.replica() {
                 return Ok(());
             }
-            let until = Instant::now() + READY_TIMEOUT;
+            let until = Instant::now() + READY_TIMEOUT + self.pace().round();
             loop {
-                self.wake().await;
+                self.sleep.end();
                 let why = match self.readiness(to)? {
                     Readiness::Ready => break,
                     Readiness::NotYet(why) => why,
@@ -64,7 +64,7 @@ impl Group {
             self.raft().trigger().transfer_leader(to).await.map_err(stopped)?;
             let mut leadership = self.leadership();
             let taken = leadership.wait_for(|now| now.leader.is_some_and(|(leader, _)| leader == to));
-            match tokio::time::timeout(self.options().election_max * 4, taken).await {
+            match tokio::time::timeout(self.pace().allow(self.options().election_max * 4), taken).await {
                 Ok(Ok(_)) => Ok(()),
                 Ok(Err(_)) => Err(ChangeError::Stopped { group: self.id() }),
                 Err(_) => Err(ChangeError::Timeout(format!("replica {to} does not lead yet"))),
@@ -81,12 +81,14 @@ impl Group {
             return Err(ChangeError::Refused(format!("replica {to} has no vote")));
         }
         let answered = metrics.heartbeat.as_ref().and_then(|all| all.get(&to).cloned().flatten());
-        let recently = self.options().heartbeat * 2;
+        let recently = self.pace().allow_link(self.options().heartbeat * 2);
         if answered.is_none_or(|at| at.into_inner().elapsed() > recently) {
             return Ok(Readiness::NotYet("has not answered lately"));
         }
         let matched = metrics.replication.as_ref().and_then(|all| all.get(&to).copied().flatten());
-        let lag = metrics.last_log_index.unwrap_or(0).saturating_sub(matched.map_or(0, |id| id.index));
+        // Entries in flight do not count: on a slow disk there are always some, and the target waits for them.
+        let committed = metrics.local_committed.map_or(0, |id| id.index);
+        let lag = committed.saturating_sub(matched.map_or(0, |id| id.index));
         Ok(if lag <= LAG_MAX { Readiness::Ready } else { Readiness::NotYet("lags behind") })
     }
 
@@ -191,8 +193,8 @@ impl Group {
             Output = Result<ClientWriteResponse<Types>, RaftError<Types, ClientWriteError<Types>>>,
         >,
     ) -> Result<(), ChangeError> {
-        self.wake().await;
-        match tokio::time::timeout(limit, change).await {
+        self.sleep.end();
+        match tokio::time::timeout(self.pace().allow(limit), change).await {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(RaftError::Fatal(_))) => Err(ChangeError::Stopped { group: self.id() }),
             Ok(Err(RaftError::APIError(ClientWriteError::ForwardToLeader(_)))) => {

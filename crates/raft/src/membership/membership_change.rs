@@ -155,7 +155,7 @@ impl Group {
             if !target.iter().any(|one| one.votes) {
                 return Err(ChangeError::Refused("a group needs a replica with a vote".to_owned()));
             }
-            self.wake().await;
+            self.sleep.end();
             let (what, change) = match self.view().next(target) {
                 NextStep::Done => return Ok(ChangeStep::Done),
                 NextStep::Wait(why) => return Ok(ChangeStep::Working(why)),
@@ -200,7 +200,7 @@ impl Group {
         let members = metrics.membership_config.membership();
         let configs = members.get_joint_config();
         let last_index = metrics.last_log_index.unwrap_or(0);
-        let recently = self.options().election_max;
+        let recently = self.sleep.lease();
         let answered = metrics
             .heartbeat
             .iter()

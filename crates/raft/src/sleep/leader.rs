@@ -37,7 +37,7 @@ struct Follower {
 /// One round of a replica that is awake: begins to send claims if it leads and has been idle for long enough.
 pub(super) fn watch_idle(group: &Group, idle: Option<(LogId, Instant)>, now: Instant) -> Phase {
     let metrics = group.sleep.metrics.borrow_watched();
-    let lease = group.sleep.lease;
+    let lease = group.sleep.lease();
     let Some(last) = led_entry(&metrics).filter(|last| are_all_caught_up(&metrics, *last, lease)) else {
         return Phase::Awake { idle: None };
     };
@@ -80,7 +80,8 @@ impl Claims {
     pub(super) fn renew(&self, group: &Group, now: Instant, out: &mut ClaimsByAddress) -> bool {
         let sleep = &group.sleep;
         let is_unchanged = led_entry(&sleep.metrics.borrow_watched()) == Some(self.last);
-        if !is_unchanged || group.is_silent() || self.expiry(sleep.claim_lease).is_some_and(|at| at <= now) {
+        if !is_unchanged || group.is_silent() || self.expiry(sleep.claim_lease()).is_some_and(|at| at <= now)
+        {
             return false;
         }
         sleep.set_asleep(self.followers.iter().all(|follower| follower.accepted_at.is_some()));

@@ -74,22 +74,22 @@ fn check(group: &Group, may_sleep: bool, now: Instant, out: &mut ClaimsByAddress
     let holds = match &state.phase {
         Phase::Awake { .. } => true,
         Phase::Leading(claims) => claims.renew(group, now, out),
-        Phase::Following { until, .. } => now < *until,
+        Phase::Following { until } => now < *until,
     };
     if !holds {
         group.sleep.end_locked(&mut state);
     }
     match &state.phase {
         Phase::Awake { .. } => None,
-        Phase::Leading(claims) => claims.expiry(group.sleep.claim_lease),
-        Phase::Following { until, .. } => Some(*until),
+        Phase::Leading(claims) => claims.expiry(group.sleep.claim_lease()),
+        Phase::Following { until } => Some(*until),
     }
 }
 
 /// Streams each round's claims to a peer, until there are no more or the call fails. The next round then
 /// reconnects. A failure needs no report, because unacknowledged claims expire.
 async fn vouch(groups: Arc<Groups>, address: Arc<str>, mut rounds: watch::Receiver<Round>) -> Option<()> {
-    let lease = groups.context().options.election_max;
+    let lease = groups.pace().allow_link(groups.context().options.election_max);
     let mut control = groups.connections().to(&address).control.clone();
     let (requests, outgoing) = mpsc::channel(1);
     let send = |rounds: &mut watch::Receiver<Round>| {

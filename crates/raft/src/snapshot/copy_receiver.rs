@@ -9,7 +9,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use openraft::raft::{AppendEntriesRequest, StreamAppendError};
+use openraft::raft::{AppendEntriesRequest, AppendError};
 use phalanx_proto::raft::v1;
 use phalanx_proto::raft::v1::copy_step::Step;
 use tokio::time::Instant;
@@ -187,17 +187,12 @@ impl Follower {
     }
 
     async fn append(&self, append: AppendEntriesRequest<Types>) -> Result<(), ReceiveError> {
-        let previous = append.prev_log_id;
-        let last = append.entries.last().map_or(previous, |entry| Some(entry.log_id));
         let response = self.group.raft().append_entries(append).await;
-        match response
-            .map_err(|error| ReceiveError::Raft(error.to_string()))?
-            .into_stream_result(previous, last)
-        {
+        match response.map_err(|error| ReceiveError::Raft(error.to_string()))? {
             Ok(_) => Ok(()),
-            Err(StreamAppendError::HigherVote(higher)) => Err(ReceiveError::Deposed(higher)),
-            Err(StreamAppendError::Conflict(id)) => {
-                Err(ReceiveError::Raft(format!("the log lacks entry {id}")))
+            Err(AppendError::HigherVote(higher)) => Err(ReceiveError::Deposed(higher)),
+            Err(AppendError::Conflict { log_id, .. }) => {
+                Err(ReceiveError::Raft(format!("the log lacks entry {log_id}")))
             }
         }
     }

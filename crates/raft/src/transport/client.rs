@@ -2,15 +2,15 @@
 //! snapshots to another replica of its group.
 //!
 //! Appends are pipelined on a stream (see `multiplex`), and their responses arrive in order. Snapshots are
-//! sent in acknowledged parts. Every wait has a timeout: openraft's for votes and heartbeats, and ours for
-//! longer operations.
+//! sent in acknowledged parts. Every wait has a timeout, which is so long that a response from a slow peer
+//! still counts.
 //!
 //! Invariant: if a peer cannot be reached, the error is `Unreachable`, and openraft backs off. Otherwise it
 //! is `Network`, and openraft retries soon.
 
 use std::future::Future;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures::{Stream, StreamExt as _};
@@ -18,18 +18,21 @@ use openraft::base::{BoxFuture, BoxStream};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable};
 use openraft::network::{Backoff, RPCOption, RPCTypes, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult, TransferLeaderError,
-    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderError, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::{OptionalSend, RaftLogReader as _};
+use phalanx_canary::Canary;
 use phalanx_proto::raft::v1;
 use phalanx_state_machine::ids::Id128;
 use tokio::time::Instant;
 use tonic::{Code, Status};
 
 use super::connections::{Connections, PeerConnection};
+use super::heartbeat::SILENCE_MAX;
 use super::multiplex::receiver::AppendResponses;
 use super::wire::{self, RpcRoute};
+use crate::election::voter::VoteKind;
 use crate::idle_timer::in_about;
 use crate::log_store::LogStore;
 use crate::snapshot::{SnapshotHandle, copy_calls};
@@ -38,21 +41,16 @@ use crate::types::{PeerNode, Snapshot, Types, Vote, vote};
 
 /// The timeout for opening an append stream.
 const STREAM_SETUP_TIMEOUT: Duration = Duration::from_secs(2);
-/// The timeout for the response to an append. It allows for a slow sync on the peer.
-const APPEND_TIMEOUT: Duration = Duration::from_secs(5);
+/// The timeout for a response that waits for the peer's disk, before the cluster's pace is allowed for.
+const SYNCED_RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The back-off between retries to an unreachable peer, in ms. The last value repeats.
 const BACKOFF_MS: [u64; 4] = [20, 50, 100, 200];
 
 type RpcError = RPCError<Types>;
-type AppendResults<'s> = BoxStream<'s, Result<StreamAppendResult<Types>, RpcError>>;
-
-/// The current address of a member; `None` if the replica is no member.
-pub(crate) type AddressOf = dyn Fn(u64) -> Option<String> + Send + Sync;
+type AppendResults<'s> = BoxStream<'s, Result<AppendResult<Types>, RpcError>>;
 
 /// Creates the clients of one group.
 pub(crate) struct ClientFactory {
-    /// Looks up the members' current addresses. Set once the group runs.
-    pub addresses: Arc<OnceLock<Box<AddressOf>>>,
     pub connections: Arc<Connections>,
     pub cluster: Id128,
     pub group: u64,
@@ -64,8 +62,6 @@ pub(crate) struct ClientFactory {
 /// The client for one target replica.
 pub(crate) struct Client {
     connections: Arc<Connections>,
-    addresses: Arc<OnceLock<Box<AddressOf>>>,
-    /// The target's address when this client was created. It is the fallback if the target is not a member.
     address: String,
     route: RpcRoute,
     chunk_timeout: Duration,
@@ -78,7 +74,6 @@ impl ClientFactory {
     fn client(&self, target: u64, node: &PeerNode, heartbeats: bool) -> Client {
         Client {
             connections: Arc::clone(&self.connections),
-            addresses: Arc::clone(&self.addresses),
             address: node.address.clone(),
             route: RpcRoute { cluster: self.cluster, group: self.group, from: self.replica, to: target },
             chunk_timeout: self.chunk_timeout,
@@ -121,11 +116,12 @@ fn network_error(why: impl ToString) -> RpcError {
 }
 
 impl Client {
-    /// The connections to the target's current address. It is looked up each time, because openraft keeps a
-    /// client when its member's address changes.
     fn peer(&self) -> Arc<PeerConnection> {
-        let address = self.addresses.get().and_then(|address_of| address_of(self.route.to));
-        self.connections.to(address.as_ref().unwrap_or(&self.address))
+        self.connections.to(&self.address)
+    }
+
+    fn synced_response_timeout(&self) -> Duration {
+        self.connections.pace().allow(SYNCED_RESPONSE_TIMEOUT)
     }
 
     fn timeout(&self, action: RPCTypes, timeout: Duration) -> RpcError {
@@ -148,33 +144,35 @@ impl Client {
     async fn request_vote(
         &self,
         request: VoteRequest<Types>,
-        option: &RPCOption,
-        pre_vote: bool,
+        kind: VoteKind,
     ) -> Result<VoteResponse<Types>, RpcError> {
         let mut control = self.peer().control.clone();
-        let message = wire::encode_vote_request(self.route, &request, pre_vote);
-        let response = self.with_timeout(RPCTypes::Vote, option.soft_ttl(), control.vote(message)).await?;
+        let message = wire::encode_vote_request(self.route, &request, kind);
+        let is_impatient = Canary::ElectionTimerFixed.is_planted();
+        let limit = if is_impatient { Duration::from_millis(225) } else { self.synced_response_timeout() };
+        let response = self.with_timeout(RPCTypes::Vote, limit, control.vote(message)).await?;
         wire::decode_vote_response(response.into_inner()).map_err(network_error)
     }
 
     /// Sends the initial membership entry to another founding member before asking for its vote. openraft
     /// does not initialize a replica that has voted, so if this candidate then failed, no other could ever
     /// stand for election.
-    async fn share_first_entry(&mut self, limit: Duration) -> Result<(), RpcError> {
+    async fn share_first_entry(&mut self) -> Result<(), RpcError> {
         let entries = self.log.try_get_log_entries(0..1).await.map_err(network_error)?;
         // Term 0 never has a leader, and all founders write the same entry in it.
         let vote = vote(0, NO_REPLICA, true);
         let append = AppendEntriesRequest { vote, prev_log_id: None, entries, leader_commit: None };
         // A member that rejects the append already has the entry, or is in a later term.
-        self.send_heartbeat(&append, limit).await.map(drop)
+        self.send_heartbeat(&append).await.map(drop)
     }
 
     /// Sends one append on the control connection, together with the heartbeats of other groups.
     async fn send_heartbeat(
         &self,
         request: &AppendEntriesRequest<Types>,
-        limit: Duration,
-    ) -> Result<StreamAppendResult<Types>, RpcError> {
+    ) -> Result<AppendResult<Types>, RpcError> {
+        let is_impatient = Canary::LateHeartbeatDropped.is_planted();
+        let limit = if is_impatient { Duration::from_millis(75) } else { SILENCE_MAX };
         let peer = self.peer();
         let reads = &self.connections.waiting_reads;
         let sent = peer.heartbeats.send(self.route.encode(), wire::encode_append(request), reads);
@@ -219,20 +217,22 @@ impl Client {
         let responses = self
             .with_timeout(RPCTypes::AppendEntries, STREAM_SETUP_TIMEOUT, self.send_appends(appends))
             .await?;
-        let timeout_error = self.timeout(RPCTypes::AppendEntries, APPEND_TIMEOUT);
-        let responses = futures::stream::unfold(Some((responses, in_flight, timeout_error)), async |state| {
-            let (mut responses, in_flight, timeout_error) = state?;
-            match next_response(&mut responses, &in_flight).await {
-                None => Some((Err(timeout_error), None)),
-                Some(Some(Ok(response))) => {
-                    in_flight.fetch_sub(1, Ordering::AcqRel);
-                    let response = wire::decode_append_result(response).map_err(network_error);
-                    Some((response, Some((responses, in_flight, timeout_error))))
+        let limit = self.synced_response_timeout();
+        let timeout_error = self.timeout(RPCTypes::AppendEntries, limit);
+        let responses =
+            futures::stream::unfold(Some((responses, in_flight, timeout_error)), move |state| async move {
+                let (mut responses, in_flight, timeout_error) = state?;
+                match next_response(&mut responses, &in_flight, limit).await {
+                    None => Some((Err(timeout_error), None)),
+                    Some(Some(Ok(response))) => {
+                        in_flight.fetch_sub(1, Ordering::AcqRel);
+                        let response = wire::decode_append_result(response).map_err(network_error);
+                        Some((response, Some((responses, in_flight, timeout_error))))
+                    }
+                    Some(None) => None,
+                    Some(Some(Err(status))) => Some((Err(rpc_error(&status)), None)),
                 }
-                Some(None) => None,
-                Some(Some(Err(status))) => Some((Err(rpc_error(&status)), None)),
-            }
-        });
+            });
         Ok(Box::pin(responses))
     }
 
@@ -259,11 +259,12 @@ impl Client {
 async fn next_response(
     responses: &mut AppendResponses,
     in_flight: &AtomicUsize,
+    limit: Duration,
 ) -> Option<Option<Result<v1::AppendResponse, Status>>> {
     let next = responses.next();
     tokio::pin!(next);
     let mut was_waiting = false;
-    let mut until = Instant::now() + APPEND_TIMEOUT;
+    let mut until = Instant::now() + limit;
     loop {
         if let Ok(response) = tokio::time::timeout_at(until, next.as_mut()).await {
             return Some(response);
@@ -276,7 +277,7 @@ async fn next_response(
         }
         was_waiting = is_waiting;
         // Align the timers, so that the idle streams of all groups wake together.
-        until = in_about(APPEND_TIMEOUT);
+        until = in_about(limit);
     }
 }
 
@@ -286,16 +287,16 @@ impl RaftNetworkV2<Types> for Client {
     async fn append_entries(
         &mut self,
         request: AppendEntriesRequest<Types>,
-        option: RPCOption,
-    ) -> Result<AppendEntriesResponse<Types>, RpcError> {
+        _option: RPCOption,
+    ) -> Result<AppendResult<Types>, RpcError> {
         // openraft replicates through `stream_append`, so a single append can be sent like a heartbeat.
-        self.send_heartbeat(&request, option.soft_ttl()).await.map(AppendEntriesResponse::from)
+        self.send_heartbeat(&request).await
     }
 
     fn stream_append<'s, S>(
         &'s mut self,
         input: S,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> BoxFuture<'s, Result<AppendResults<'s>, RpcError>>
     where
         S: Stream<Item = AppendEntriesRequest<Types>> + OptionalSend + Unpin + 'static,
@@ -306,11 +307,10 @@ impl RaftNetworkV2<Types> for Client {
                 return Ok(responses);
             }
             let client = &*self;
-            let limit = option.soft_ttl();
             let responses: AppendResults<'s> =
                 Box::pin(futures::stream::unfold(input, move |mut input| async move {
                     let request = input.next().await?;
-                    Some((client.send_heartbeat(&request, limit).await, input))
+                    Some((client.send_heartbeat(&request).await, input))
                 }));
             Ok(responses)
         })
@@ -318,25 +318,26 @@ impl RaftNetworkV2<Types> for Client {
 
     async fn vote(
         &mut self,
-        mut request: VoteRequest<Types>,
-        option: RPCOption,
+        request: VoteRequest<Types>,
+        _option: RPCOption,
     ) -> Result<VoteResponse<Types>, RpcError> {
-        if request.last_log_id.is_some_and(|last| last.index == 0) {
-            self.share_first_entry(option.soft_ttl()).await?;
-            // The voter mistakes that append for a leader's, and would reject votes until its lease ends, so
-            // bypass the lease. No real lease is at stake: a voter with an entry from any leader rejects this
-            // candidate for its short log.
-            request.leadership_transfer = true;
+        let is_founding = request.last_log_id.is_some_and(|last| last.index == 0);
+        if is_founding {
+            self.share_first_entry().await?;
         }
-        self.request_vote(request, &option, false).await
+        // The voter mistakes that append for a leader's, and would reject votes until its lease ends, so bypass
+        // the lease. No real lease is at stake: a voter with an entry from any leader rejects this candidate
+        // for its short log.
+        let is_transfer = is_founding || request.leadership_transfer_from.is_some();
+        self.request_vote(request, if is_transfer { VoteKind::Transfer } else { VoteKind::Vote }).await
     }
 
     async fn pre_vote(
         &mut self,
         request: VoteRequest<Types>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<VoteResponse<Types>, RpcError> {
-        self.request_vote(request, &option, true).await
+        self.request_vote(request, VoteKind::PreVote).await
     }
 
     async fn full_snapshot(
@@ -370,14 +371,16 @@ impl RaftNetworkV2<Types> for Client {
     async fn transfer_leader(
         &mut self,
         request: TransferLeaderRequest<Types>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<TransferLeaderResponse<Types>, RpcError> {
         let mut control = self.peer().control.clone();
         let message = wire::encode_transfer(self.route, &request);
-        // The target waits until its log is synced, for up to an election timeout.
+        // The target waits until its log is synced.
         let call = control.transfer_leader(message);
-        let response =
-            self.with_timeout(RPCTypes::TransferLeader, option.soft_ttl(), call).await?.into_inner();
+        let response = self
+            .with_timeout(RPCTypes::TransferLeader, self.synced_response_timeout(), call)
+            .await?
+            .into_inner();
         if response.refusal.is_empty() {
             return Ok(Ok(()));
         }

@@ -17,6 +17,7 @@ use super::MESSAGE_BYTES_MAX;
 use super::heartbeat::{HeartbeatCoalescer, WaitingReads};
 use super::multiplex::Multiplexer;
 use crate::context::{ConnectionPurpose, Dialer};
+use crate::pace::{Latency, Pace};
 use crate::snapshot::snapshot_throttle::SnapshotThrottle;
 
 /// The minimum interval between two warnings about one peer, across all groups.
@@ -36,6 +37,8 @@ pub(crate) struct Connections {
     /// Limits the combined rate of all outgoing snapshots.
     pub(crate) snapshot_throttle: SnapshotThrottle,
     pub(crate) waiting_reads: WaitingReads,
+    /// How long writes to this node's log take until they are durable. Peers ask for it.
+    pub(crate) own_syncs: Arc<Latency>,
 }
 
 /// The connections to one address.
@@ -45,6 +48,9 @@ pub(crate) struct PeerConnection {
     pub heartbeats: HeartbeatCoalescer,
     pub appends: Multiplexer,
     pub watch: Mutex<WatchState>,
+    pub round_trips: Latency,
+    /// What the peer has last said about its own syncs. An older version says nothing.
+    pub sync_time: Mutex<Duration>,
     warned_at: Mutex<Option<Instant>>,
 }
 
@@ -76,7 +82,21 @@ impl Connections {
             peers: Mutex::new(BTreeMap::new()),
             snapshot_throttle: SnapshotThrottle::new(copy_bytes_per_second),
             waiting_reads: WaitingReads::default(),
+            own_syncs: Arc::default(),
         }
+    }
+
+    pub(crate) fn pace(&self) -> Pace {
+        let own = Pace { round_trip: Duration::ZERO, sync: self.own_syncs.expected() };
+        self.peers.lock().values().fold(own, |pace, peer| Pace {
+            round_trip: pace.round_trip.max(peer.round_trips.usual()),
+            sync: pace.sync.max(*peer.sync_time.lock()),
+        })
+    }
+
+    /// The connections to an address, if there are any.
+    pub(crate) fn get(&self, address: &str) -> Option<Arc<PeerConnection>> {
+        self.peers.lock().get(address).cloned()
     }
 
     /// The connections to an address. They are established when they are first used.
@@ -89,6 +109,8 @@ impl Connections {
         let bulk = client(self.dialer.channel(address, ConnectionPurpose::Bulk));
         let peer = Arc::new(PeerConnection {
             watch: Mutex::new(WatchState::Closed),
+            round_trips: Latency::default(),
+            sync_time: Mutex::default(),
             warned_at: Mutex::default(),
             appends: Multiplexer::new(bulk.clone()),
             bulk,

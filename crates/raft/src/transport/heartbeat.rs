@@ -4,7 +4,7 @@
 //! that would be many calls between the same two nodes. Here they share a stream, with at most one request
 //! per [`SEND_INTERVAL`]. The first heartbeat after a pause waits only until the ready tasks have run. That
 //! is enough to collect the other groups' heartbeats, since all groups tick at the same moments (see
-//! `crate::runtime`). A heartbeat that a linearizable read is waiting for ignores the interval.
+//! `crate::idle_timer`). A heartbeat that a linearizable read is waiting for ignores the interval.
 //!
 //! Invariants: every heartbeat gets exactly one response or error. A slow group delays no other group's
 //! response.
@@ -29,8 +29,9 @@ const SEND_INTERVAL: Duration = Duration::from_millis(10);
 /// The number of tasks between a group's tick and its heartbeat, each of which wakes the next. Yielding once
 /// for each of them lets the other groups' heartbeats arrive.
 const TASKS_TO_HEARTBEAT: usize = 3;
-/// A stream is closed if responses are outstanding and the peer has sent nothing for this long.
-const SILENCE_MAX: Duration = Duration::from_millis(500);
+/// A stream is closed if responses are outstanding and the peer has sent nothing for this long. It is far
+/// beyond any round trip that works, because a late response still counts.
+pub(super) const SILENCE_MAX: Duration = Duration::from_secs(3);
 /// The maximum number of heartbeats queued for one peer. Further ones fail immediately, because the peer is
 /// not responding.
 const WAITING_MAX: usize = 4096;

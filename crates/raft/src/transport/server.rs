@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use futures::stream::StreamExt as _;
 use futures::{FutureExt as _, Stream};
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, StreamAppendResult};
+use openraft::raft::{AppendEntriesRequest, AppendError, AppendResult};
 use phalanx_canary::Canary;
 use phalanx_proto::raft::v1;
 use phalanx_proto::raft::v1::copy_step::Step;
@@ -33,7 +33,7 @@ use crate::types::{Types, Vote};
 
 /// The maximum number of one peer's heartbeats that are handled concurrently.
 const HEARTBEATS_MAX: usize = 8192;
-/// The timeout for a group to handle a heartbeat. By then, the sender has long since timed out.
+/// The timeout for a group to handle a heartbeat. The leader then sends the next one.
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(1);
 /// How many times a full WAL is polled for space before the append stream is closed. The sender then opens a
 /// new stream.
@@ -128,21 +128,19 @@ impl PeerService {
         tokio::time::timeout(HEARTBEAT_TIMEOUT, self.handle_heartbeat(item)).await.unwrap_or_else(late)
     }
 
-    async fn append_one(&self, item: v1::HeartbeatItem) -> Result<StreamAppendResult<Types>, Status> {
+    async fn append_one(&self, item: v1::HeartbeatItem) -> Result<AppendResult<Types>, Status> {
         let group = self.replica(RpcRoute::decode(item.peer.as_ref())?)?;
         let append = item.append.ok_or(WireError::Missing("append"))?;
         group.context.check_entries(&append.entries).map_err(Status::unavailable)?;
         let append = wire::decode_append(append)?;
         group.note_heartbeat(append.leader_commit.map(|id| id.index));
-        let previous = append.prev_log_id;
-        let last = append.entries.last().map_or(previous, |entry| Some(entry.log_id));
         let response = group.raft().append_entries(append).await.map_err(stopped)?;
         // Wake the replica only now that the heartbeat has reset its election timer, or it would start an
         // election. A heartbeat from a deposed leader resets nothing.
-        if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
+        if !matches!(response, Err(AppendError::HigherVote(_))) {
             group.sleep.end();
         }
-        Ok(response.into_stream_result(previous, last))
+        Ok(response)
     }
 }
 
@@ -258,14 +256,8 @@ impl Raft for PeerService {
     async fn vote(&self, request: Request<v1::VoteRequest>) -> Result<Response<v1::VoteResponse>, Status> {
         let request = request.into_inner();
         let group = self.replica(RpcRoute::decode(request.peer.as_ref())?)?;
-        let decoded = wire::decode_vote_request(&request)?;
-        let answer = if let Some(refusal) = group.sleep.refuse_vote(&decoded) {
-            Ok(refusal)
-        } else if request.pre_vote {
-            group.raft().pre_vote(decoded).await
-        } else {
-            group.raft().vote(decoded).await
-        };
+        let (decoded, kind) = wire::decode_vote_request(&request)?;
+        let answer = group.answer_candidate(decoded, kind).await;
         Ok(Response::new(wire::encode_vote_response(&answer.map_err(stopped)?)))
     }
 
@@ -276,7 +268,7 @@ impl Raft for PeerService {
         let request = request.into_inner();
         let group = self.replica(RpcRoute::decode(request.peer.as_ref())?)?;
         let decoded = wire::decode_transfer(&request)?;
-        group.sleep.withdraw(*decoded.from_leader());
+        group.revoke_lease(*decoded.from_leader(), None);
         let outcome = group.raft().handle_transfer_leader(decoded).await.map_err(stopped)?;
         let refusal = outcome.err().map(|error| error.to_string()).unwrap_or_default();
         Ok(Response::new(v1::TransferLeaderResponse { refusal }))
@@ -395,7 +387,9 @@ impl Raft for PeerService {
 
     async fn ping(&self, request: Request<v1::PingRequest>) -> Result<Response<v1::PingResponse>, Status> {
         self.check_cluster(&request.into_inner().cluster_id)?;
-        Ok(Response::new(v1::PingResponse {}))
+        let sync_time = self.groups.connections().own_syncs.expected();
+        let sync_time_us = u32::try_from(sync_time.as_micros()).unwrap_or(u32::MAX);
+        Ok(Response::new(v1::PingResponse { sync_time_us }))
     }
 }
 

@@ -3,13 +3,14 @@
 //! Invariant: received messages are not trusted. A malformed one is an error, never a panic.
 
 use openraft::raft::{
-    AppendEntriesRequest, StreamAppendError, StreamAppendResult, TransferLeaderRequest, VoteRequest,
+    AppendEntriesRequest, AppendError, AppendResult, ConflictHint, TransferLeaderRequest, VoteRequest,
     VoteResponse,
 };
 use phalanx_proto::raft::v1;
 use phalanx_state_machine::ids::Id128;
 
 use crate::codec::{CodecError, decode_entry, encode_payload};
+use crate::election::voter::VoteKind;
 use crate::types::{Entry, LogId, Types, Vote, log_id, position, vote};
 
 /// Why a message is malformed.
@@ -110,45 +111,57 @@ pub(crate) fn decode_append(append: v1::Append) -> Result<AppendEntriesRequest<T
     })
 }
 
-pub(crate) fn encode_append_result(result: &StreamAppendResult<Types>) -> v1::AppendResponse {
+pub(crate) fn encode_append_result(result: &AppendResult<Types>) -> v1::AppendResponse {
     use v1::append_response::Result as Answer;
+    let mut conflict_hint = None;
     let answer = match result {
         Ok(matched) => Answer::Matched(v1::Matched { log_id: matched.as_ref().map(encode_id) }),
-        Err(StreamAppendError::Conflict(id)) => Answer::Conflict(encode_id(id)),
-        Err(StreamAppendError::HigherVote(higher)) => Answer::Higher(encode_vote(higher)),
+        Err(AppendError::Conflict { log_id, hint }) => {
+            let encode = |hint: &ConflictHint<Types>| hint.log_ids.iter().map(encode_id).collect();
+            conflict_hint = hint.as_ref().map(|hint| v1::ConflictHint { log_ids: encode(hint) });
+            Answer::Conflict(encode_id(log_id))
+        }
+        Err(AppendError::HigherVote(higher)) => Answer::Higher(encode_vote(higher)),
     };
-    v1::AppendResponse { result: Some(answer) }
+    v1::AppendResponse { result: Some(answer), conflict_hint }
 }
 
-pub(crate) fn decode_append_result(
-    response: v1::AppendResponse,
-) -> Result<StreamAppendResult<Types>, WireError> {
+pub(crate) fn decode_append_result(response: v1::AppendResponse) -> Result<AppendResult<Types>, WireError> {
     use v1::append_response::Result as Answer;
     Ok(match response.result.ok_or(WireError::Missing("result"))? {
         Answer::Matched(matched) => Ok(matched.log_id.map(decode_id)),
-        Answer::Conflict(id) => Err(StreamAppendError::Conflict(decode_id(id))),
-        Answer::Higher(ballot) => Err(StreamAppendError::HigherVote(decode_vote(Some(ballot))?)),
+        Answer::Conflict(id) => {
+            let decode = |hint: v1::ConflictHint| hint.log_ids.into_iter().map(decode_id).collect();
+            let hint = response.conflict_hint.map(|hint| ConflictHint::new(decode(hint)));
+            Err(AppendError::Conflict { log_id: decode_id(id), hint })
+        }
+        Answer::Higher(ballot) => Err(AppendError::HigherVote(decode_vote(Some(ballot))?)),
     })
 }
 
 pub(crate) fn encode_vote_request(
     route: RpcRoute,
     request: &VoteRequest<Types>,
-    pre_vote: bool,
+    kind: VoteKind,
 ) -> v1::VoteRequest {
     v1::VoteRequest {
         peer: Some(route.encode()),
         ballot: Some(encode_vote(&request.vote)),
         last: request.last_log_id.as_ref().map(encode_id),
-        pre_vote,
-        leadership_transfer: request.leadership_transfer,
+        pre_vote: kind == VoteKind::PreVote,
+        leadership_transfer: kind == VoteKind::Transfer,
     }
 }
 
-pub(crate) fn decode_vote_request(request: &v1::VoteRequest) -> Result<VoteRequest<Types>, WireError> {
-    let mut decoded = VoteRequest::new(decode_vote(request.ballot)?, request.last.map(decode_id));
-    decoded.leadership_transfer = request.leadership_transfer;
-    Ok(decoded)
+pub(crate) fn decode_vote_request(
+    request: &v1::VoteRequest,
+) -> Result<(VoteRequest<Types>, VoteKind), WireError> {
+    let kind = match (request.pre_vote, request.leadership_transfer) {
+        (true, _) => VoteKind::PreVote,
+        (false, true) => VoteKind::Transfer,
+        (false, false) => VoteKind::Vote,
+    };
+    Ok((VoteRequest::new(decode_vote(request.ballot)?, request.last.map(decode_id)), kind))
 }
 
 pub(crate) fn encode_vote_response(response: &VoteResponse<Types>) -> v1::VoteResponse {

@@ -324,7 +324,7 @@ impl Cluster {
 
     /// The next task that gives a running node's log work hangs until the returned value is dropped. The log
     /// itself continues.
-    pub fn plant_wait(&self, id: u64) -> impl Drop + use<> {
+    pub fn plant_wait(&self, id: u64, group: u64) -> impl Drop + use<> {
         struct Over(Arc<AtomicBool>);
         impl Drop for Over {
             fn drop(&mut self) {
@@ -332,9 +332,9 @@ impl Cluster {
             }
         }
         let running = self.node(id).running.as_ref().expect("a running node");
-        let (wake, over, is_taken) =
-            (running.committer.wake(), Arc::new(AtomicBool::new(false)), AtomicBool::new(false));
-        let until = Arc::clone(&over);
+        let wake = running.committer.wake();
+        let [over, has_begun] = [(); 2].map(|()| Arc::new(AtomicBool::new(false)));
+        let (until, is_taken) = (Arc::clone(&over), Arc::clone(&has_begun));
         running.wal.on_pending(Arc::new(move || {
             wake();
             if !is_taken.swap(true, Ordering::AcqRel) {
@@ -345,6 +345,11 @@ impl Cluster {
                 });
             }
         }));
+        // The log calls back only for a write that finds nothing pending, so one write may not be enough.
+        eventually("a write is held", || {
+            self.send(group, 1, b"for a replica that never comes back from its log");
+            has_begun.load(Ordering::Acquire).then_some(())
+        });
         Over(over)
     }
 

@@ -237,8 +237,7 @@ fn group_that_stands_still_although_the_log_works_ends_its_process() {
     let options = RaftOptions { watchdog_interval: Duration::from_millis(100), ..quiet() };
     let cluster = Cluster::start(2, options);
     let follower = cluster.others(cluster.leader(1))[0];
-    let waits = cluster.plant_wait(follower);
-    cluster.send(1, 1, b"for a follower that never comes back from its log");
+    let waits = cluster.plant_wait(follower, 1);
     let why = eventually("the watchdog", || {
         let fatal = cluster.node(follower).fatal.lock();
         fatal.first().map(|error| error.to_string())

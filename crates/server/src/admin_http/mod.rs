@@ -30,6 +30,9 @@ pub const STALL_MAX: Duration = Duration::from_secs(5);
 /// Interval between the event loop's heartbeats.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
 
+/// How much of a past stall of the log is forgotten each time that the log makes progress.
+const PAST_STALL_FADE: Duration = Duration::from_millis(250);
+
 /// The state that the health checks report.
 pub struct Health {
     clock: Arc<dyn Clock>,
@@ -45,7 +48,25 @@ struct LastProgress {
     /// How long the event loop has seen the same `log_heartbeat`. Time in which the whole process stood still
     /// does not count.
     log_stall: Duration,
+    /// The longest recent stall that has ended. It fades, so that a disk that is fast again is judged as one.
+    past_log_stall: Duration,
     log_heartbeat: u64,
+}
+
+impl LastProgress {
+    fn observe_log(&mut self, heartbeat: u64) {
+        if std::mem::replace(&mut self.log_heartbeat, heartbeat) == heartbeat {
+            self.log_stall += HEARTBEAT_INTERVAL;
+            return;
+        }
+        let ended = std::mem::take(&mut self.log_stall).min(STALL_MAX);
+        self.past_log_stall = self.past_log_stall.saturating_sub(PAST_STALL_FADE).max(ended);
+    }
+
+    /// A step of the committer can take several syncs, so a disk that has been slow gets more time.
+    fn is_log_stalled(&self) -> bool {
+        self.log_stall > STALL_MAX + 2 * self.past_log_stall
+    }
 }
 
 impl Health {
@@ -58,6 +79,7 @@ impl Health {
             last_progress: Mutex::new(LastProgress {
                 event_loop: now,
                 log_stall: Duration::ZERO,
+                past_log_stall: Duration::ZERO,
                 log_heartbeat: 0,
             }),
             unready_reason: Mutex::new(Some("it is joining its cluster, or opening the catalog".to_owned())),
@@ -91,10 +113,10 @@ impl Health {
         self.unready_reason().is_none()
     }
 
-    /// Whether the log has made no progress for [`STALL_MAX`].
+    /// Whether the log has made no progress for [`STALL_MAX`], or for up to three times as long on a slow disk.
     #[must_use]
     pub fn is_log_stalled(&self) -> bool {
-        self.last_progress.lock().log_stall > STALL_MAX
+        self.last_progress.lock().is_log_stalled()
     }
 
     /// Records why the node stops.
@@ -111,11 +133,7 @@ impl Health {
             {
                 let mut last_progress = self.last_progress.lock();
                 last_progress.event_loop = now;
-                let log_heartbeat = log.heartbeat();
-                let has_moved =
-                    std::mem::replace(&mut last_progress.log_heartbeat, log_heartbeat) != log_heartbeat;
-                last_progress.log_stall =
-                    if has_moved { Duration::ZERO } else { last_progress.log_stall + HEARTBEAT_INTERVAL };
+                last_progress.observe_log(log.heartbeat());
             }
             phalanx_raft::sleep_about(HEARTBEAT_INTERVAL).await;
         }
@@ -130,12 +148,14 @@ impl Health {
         let now = self.clock.monotonic();
         let last_progress = self.last_progress.lock();
         let event_loop_stall = now.saturating_sub(last_progress.event_loop);
-        for (what, stalled) in [("event loop", event_loop_stall), ("log", last_progress.log_stall)] {
-            if stalled > STALL_MAX {
-                return Some(format!("the {what} has made no progress for {} ms", stalled.as_millis()));
-            }
-        }
-        None
+        let (what, stalled) = if event_loop_stall > STALL_MAX {
+            ("event loop", event_loop_stall)
+        } else if last_progress.is_log_stalled() {
+            ("log", last_progress.log_stall)
+        } else {
+            return None;
+        };
+        Some(format!("the {what} has made no progress for {} ms", stalled.as_millis()))
     }
 }
 

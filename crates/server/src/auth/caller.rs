@@ -6,6 +6,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use phalanx_raft::Pace;
 use tokio_util::sync::CancellationToken;
 use tonic::metadata::MetadataMap;
 use tonic::{Extensions, Request, Status};
@@ -18,8 +19,8 @@ use crate::status;
 pub const HOP_HEADER: &str = "phalanx-hop";
 /// The metadata key for the principal that the forwarding node has authenticated.
 pub const PRINCIPAL_HEADER: &str = "phalanx-principal";
-/// The deadline of a unary call whose caller has set none, and the maximum of any other. Calls that may wait,
-/// such as `Receive` and `WaitForRecords`, have their own limits.
+/// The deadline of a unary call whose caller has set none, and the maximum of any other, on a fast cluster.
+/// Calls that may wait, such as `Receive` and `WaitForRecords`, have their own limits.
 pub const UNARY_DEADLINE_DEFAULT: Duration = Duration::from_secs(15);
 
 /// Where a service is mounted.
@@ -108,8 +109,9 @@ impl Caller {
 
     /// The time a unary call may take.
     #[must_use]
-    pub fn unary_deadline(&self) -> Duration {
-        self.timeout.map_or(UNARY_DEADLINE_DEFAULT, |timeout| timeout.min(UNARY_DEADLINE_DEFAULT))
+    pub fn unary_deadline(&self, pace: Pace) -> Duration {
+        let longest = pace.allow(UNARY_DEADLINE_DEFAULT);
+        self.timeout.map_or(longest, |timeout| timeout.min(longest))
     }
 }
 

@@ -7,6 +7,8 @@ use phalanx_proto::health::{ConditionKind, NodeCondition};
 /// The checkpoint store counts as hung when checkpoints are due and no replica has finished one for this
 /// long. A checkpoint may have tens of megabytes, so this is longer than the limit for the log.
 const CHECKPOINT_STALL_MAX: Duration = Duration::from_secs(10);
+/// On a slow disk, a checkpoint may take the time of so many syncs in addition.
+const CHECKPOINT_SYNCS: u32 = 10;
 /// A disk that hung must work this long before its node may lead again.
 const RECOVERY_TIME: Duration = Duration::from_secs(10);
 
@@ -19,6 +21,8 @@ pub(super) struct DiskSample {
     pub is_checkpoint_due: bool,
     /// Sum of the indexes of all checkpoints: it changes with each new one.
     pub checkpoint_sum: u64,
+    /// What a write to the log usually takes.
+    pub sync_time: Duration,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -51,9 +55,10 @@ impl DiskWatch {
         let is_waiting = sample.is_checkpoint_due && !has_moved;
         self.checkpoint_stall =
             if is_waiting { self.checkpoint_stall.saturating_add(passed) } else { Duration::ZERO };
+        let checkpoint_stall_max = CHECKPOINT_STALL_MAX + sample.sync_time * CHECKPOINT_SYNCS;
         self.state = match self.state {
             _ if sample.is_log_stalled => DiskState::LogHangs,
-            _ if self.checkpoint_stall > CHECKPOINT_STALL_MAX => DiskState::CheckpointsHang,
+            _ if self.checkpoint_stall > checkpoint_stall_max => DiskState::CheckpointsHang,
             DiskState::LogHangs | DiskState::CheckpointsHang => DiskState::Recovers { left: RECOVERY_TIME },
             DiskState::Recovers { left } if left > passed => DiskState::Recovers { left: left - passed },
             DiskState::Recovers { .. } | DiskState::Works => DiskState::Works,
@@ -79,7 +84,7 @@ mod tests {
     fn states(sums: impl IntoIterator<Item = u64>) -> Vec<DiskState> {
         let mut watch = DiskWatch::default();
         let observe = |checkpoint_sum| {
-            let sample = DiskSample { is_log_stalled: false, is_checkpoint_due: true, checkpoint_sum };
+            let sample = DiskSample { is_checkpoint_due: true, checkpoint_sum, ..DiskSample::default() };
             watch.observe(sample, Duration::from_secs(1));
             watch.state()
         };

@@ -9,6 +9,7 @@
 mod disk_watch;
 mod lag;
 mod replica_conditions;
+mod slowness;
 mod start;
 
 use std::collections::BTreeMap;
@@ -18,6 +19,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use phalanx_canary::Canary;
 use phalanx_proto::health::{ConditionKind, NodeCondition};
+use phalanx_raft::Groups;
 use phalanx_state_machine::ids::{NodeId, RaftGroupId, ReplicaId};
 
 use crate::auth::access::AccessControl;
@@ -36,6 +38,7 @@ pub struct NodeHealth {
     pub reported: Arc<ReportedConditions>,
     node: NodeId,
     peers: Arc<Peers>,
+    groups: Arc<Groups>,
     disk_monitor: Arc<DiskMonitor>,
     access: Arc<AccessControl>,
     tls: Option<Arc<Tls>>,
@@ -59,12 +62,13 @@ impl NodeHealth {
     pub fn new(
         node: NodeId,
         peers: Arc<Peers>,
+        groups: Arc<Groups>,
         disk_monitor: Arc<DiskMonitor>,
         access: Arc<AccessControl>,
         tls: Option<Arc<Tls>>,
         reported: Arc<ReportedConditions>,
     ) -> Self {
-        Self { reported, node, peers, disk_monitor, access, tls, history: Mutex::default() }
+        Self { reported, node, peers, groups, disk_monitor, access, tls, history: Mutex::default() }
     }
 
     /// Records that the node has opened its replicas, and applied what was committed before its start.
@@ -101,7 +105,8 @@ impl NodeHealth {
     /// that the caller intended to sleep since the last call. Elapsed time is not used, so that a suspended
     /// process does not blame its disk.
     pub fn observe(&self, replicas: &[Arc<Replica>], is_log_stalled: bool, pause: Duration) {
-        let mut sample = DiskSample { is_log_stalled, ..DiskSample::default() };
+        let sync_time = self.groups.usual_sync_time();
+        let mut sample = DiskSample { is_log_stalled, sync_time, ..DiskSample::default() };
         let mut history = self.history.lock();
         let mut lags = std::mem::take(&mut history.lags);
         for replica in replicas {
@@ -175,11 +180,13 @@ impl NodeHealth {
         let network = self.network_condition(hears_a_leader);
         let broken_link = self.link_condition();
         let is_left_out = broken_link.is_some() && lacks_a_leader;
+        let hung_disk = self.history.lock().disk.condition();
         let of_node = [
-            self.history.lock().disk.condition(),
+            hung_disk.or_else(|| self.slow_disk_condition()),
             network,
             broken_link,
             is_left_out.then(|| NodeCondition::of_node(ConditionKind::LeaderUnreached)),
+            self.slow_link_condition(),
             self.space_condition(),
             clock.and_then(|clock| NodeCondition::of_clock(clock.ahead_ms)),
             self.issuer_condition(),

@@ -24,7 +24,8 @@ pub fn has_leader(conditions: &[NodeCondition], group: RaftGroupId) -> bool {
 /// The replica's problem with leadership, or `None` if it leads with a quorum or has contact with its leader.
 pub(super) fn leader_problem(replica: &Replica, progress: &ReplicaProgress) -> Option<ConditionKind> {
     let leadership = replica.group.leadership().borrow().clone();
-    let hears = progress.leader_silent_for.is_some_and(|silence| silence < LEADER_SILENCE_MAX);
+    let silence_max = replica.group.pace().allow_link(LEADER_SILENCE_MAX);
+    let hears = progress.leader_silent_for.is_some_and(|silence| silence < silence_max);
     match leadership.leader {
         _ if leadership.is_leader => None,
         Some((leader, _)) if leader == replica.group.replica() => Some(ConditionKind::NoQuorum),

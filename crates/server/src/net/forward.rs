@@ -10,15 +10,17 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use futures::{Stream, StreamExt as _};
 use phalanx_proto::any_message::UnaryMessage;
 use phalanx_proto::channel::{CallError, Channel};
 use phalanx_proto::raft::v1::node_client::NodeClient;
 use phalanx_proto::{call, unbuffered};
-use phalanx_raft::Leadership;
+use phalanx_raft::{Leadership, Pace};
 use phalanx_state_machine::ids::NodeId;
 use prost::Message;
 use tokio::sync::watch;
+use tokio::time::Instant;
 use tonic::client::Grpc;
 use tonic::metadata::MetadataValue;
 use tonic::{Code, ConnectError, Request, Response, Status, Streaming};
@@ -35,6 +37,10 @@ use crate::status::{self, Reason};
 /// The metadata key for the address of the client whose stream is forwarded. Older nodes do not send it.
 const ADDRESS_HEADER: &str = "phalanx-address";
 
+/// How long a node's own call waits for a leader that has been replaced. One that has handed over still
+/// answers.
+const FORMER_LEADER_WAIT: Duration = Duration::from_millis(500);
+
 /// Another node that leads a group.
 #[derive(Clone)]
 pub struct RemoteLeader {
@@ -47,6 +53,8 @@ pub struct RemoteLeader {
     /// The group's leadership as this node's replica sees it, or `None` if this node has no replica of the
     /// group.
     pub leadership: Option<watch::Receiver<Leadership>>,
+    /// How slow the cluster was when the leader was looked up.
+    pub pace: Pace,
 }
 
 impl RemoteLeader {
@@ -65,6 +73,20 @@ impl RemoteLeader {
         let elected = leadership.wait_for(|now| now.leader.is_some_and(|(_, node)| node != self.node));
         // If no leader was elected, the next attempt reports that.
         let _ = tokio::time::timeout(limit, elected).await;
+    }
+
+    /// Completes when a call to this leader should be given up: after `deadline`, or soon after another node
+    /// has taken over. A leader that is cut off neither answers nor closes its connections.
+    fn give_up_after(&self, deadline: Duration) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let deadline = self.pace.allow(deadline);
+            let until = Instant::now() + deadline;
+            if self.leadership.is_none() {
+                return tokio::time::sleep_until(until).await;
+            }
+            self.wait_for_successor(deadline).await;
+            tokio::time::sleep_until(until.min(Instant::now() + self.pace.allow(FORMER_LEADER_WAIT))).await;
+        })
     }
 }
 
@@ -145,8 +167,8 @@ pub async fn any_unary(
     }
 }
 
-/// Waits up to `deadline` for the response to a call that this node makes on its own behalf. All such calls
-/// are safe to retry.
+/// Waits up to `deadline` for the response to a call that this node makes on its own behalf, and longer on a
+/// slow cluster. All such calls are safe to retry.
 ///
 /// # Errors
 /// The peer's status, `PEER_UNREACHABLE` or `DEADLINE_EXCEEDED`.
@@ -155,10 +177,12 @@ pub async fn node_call<A>(
     deadline: Duration,
     answer: impl Future<Output = Result<Response<A>, Status>>,
 ) -> Result<A, Status> {
-    match tokio::time::timeout(deadline, answer).await {
-        Ok(Ok(answer)) => Ok(answer.into_inner()),
-        Ok(Err(error)) => Err(transport_error(remote, CallKind::Read, error)),
-        Err(_) => Err(timeout_error(CallKind::Read)),
+    tokio::select! {
+        biased;
+        answer = answer => {
+            answer.map(Response::into_inner).map_err(|error| transport_error(remote, CallKind::Read, error))
+        }
+        () = remote.give_up_after(deadline) => Err(timeout_error(CallKind::Read)),
     }
 }
 

@@ -2,8 +2,8 @@
 //! Connections are made lazily.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -13,7 +13,7 @@ use phalanx_proto::raft::v1::node_client::NodeClient;
 use phalanx_proto::raft::v1::{
     HelloRequest, HelloResponse, LeaderRequest, LeaderResponse, LookupRequest, TimeRequest, TimeResponse,
 };
-use phalanx_raft::{ConnectionPurpose, Dialer, PeerNode};
+use phalanx_raft::{ConnectionPurpose, Dialer, Groups, Pace, PeerNode};
 use phalanx_state_machine::catalog::QueueEntry;
 use phalanx_state_machine::ids::{Id128, NodeId, RaftGroupId};
 use prost::Message as _;
@@ -30,7 +30,7 @@ use crate::net::presence::Presence;
 use crate::net::shared_calls::SharedCalls;
 use crate::status;
 
-/// Timeout of a control request to a peer, such as a probe.
+/// Timeout of a control request to a peer, such as a probe, on a short link.
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
 /// Time between two probes of all peers.
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
@@ -41,6 +41,8 @@ const PROBE_INTERVAL_MIN: Duration = Duration::from_millis(50);
 /// catalog.
 pub struct Peers {
     dialer: Arc<dyn Dialer>,
+    /// They measure the cluster's pace. The reference is weak, because the replicas hold the peers.
+    groups: Weak<Groups>,
     own_node: NodeId,
     own_presence: Arc<Mutex<Presence>>,
     membership: RwLock<Membership>,
@@ -186,9 +188,10 @@ impl Peer {
 impl Peers {
     /// Starts with the nodes of a cluster plan.
     #[must_use]
-    pub fn new(dialer: Arc<dyn Dialer>, plan: &ClusterPlan, own_node: NodeId) -> Self {
+    pub fn new(dialer: Arc<dyn Dialer>, groups: &Arc<Groups>, plan: &ClusterPlan, own_node: NodeId) -> Self {
         let peers = Self {
             dialer,
+            groups: Arc::downgrade(groups),
             own_node,
             own_presence: Arc::default(),
             membership: RwLock::default(),
@@ -232,6 +235,16 @@ impl Peers {
             (node.node, peer)
         });
         *membership = Membership { nodes: next.collect(), nodes_by_group };
+    }
+
+    /// How slow the cluster is.
+    #[must_use]
+    pub fn pace(&self) -> Pace {
+        self.groups.upgrade().map(|groups| groups.pace()).unwrap_or_default()
+    }
+
+    fn request_timeout(&self) -> Duration {
+        self.pace().allow_link(REQUEST_TIMEOUT)
     }
 
     /// All nodes, ordered by id.
@@ -340,7 +353,7 @@ impl Peers {
         let peer = self.get(node)?;
         let channel = self.channel(node)?;
         let mut client = NodeClient::new(channel);
-        let response = tokio::time::timeout(REQUEST_TIMEOUT, client.hello(hello)).await.ok()?.ok()?;
+        let response = tokio::time::timeout(self.request_timeout(), client.hello(hello)).await.ok()?.ok()?;
         Some(response.into_inner()).filter(|response| response.store_id == id_bytes(peer.store))
     }
 
@@ -369,11 +382,11 @@ impl Peers {
         if let Some((known, remote)) = channels.get(&node)
             && known == address
         {
-            return Some(remote.clone());
+            return Some(RemoteLeader { pace: self.pace(), ..remote.clone() });
         }
         let channel = self.dialer.channel(address, ConnectionPurpose::Bulk);
         let shared_calls = Arc::new(SharedCalls::new(channel.clone()));
-        let remote = RemoteLeader { node, channel, shared_calls, leadership: None };
+        let remote = RemoteLeader { node, channel, shared_calls, leadership: None, pace: self.pace() };
         channels.insert(node, (address.clone(), remote.clone()));
         Some(remote)
     }
@@ -409,18 +422,19 @@ impl Peers {
     /// response.
     pub async fn ask_leadership(&self, node: NodeId, group: RaftGroupId) -> Option<LeaderResponse> {
         let mut request = Request::new(LeaderRequest { group });
-        request.set_timeout(REQUEST_TIMEOUT);
+        request.set_timeout(self.request_timeout());
         let mut client = NodeClient::new(self.channel(node)?);
-        let response = tokio::time::timeout(REQUEST_TIMEOUT, client.leader(request)).await.ok()?.ok()?;
+        let response =
+            tokio::time::timeout(self.request_timeout(), client.leader(request)).await.ok()?.ok()?;
         Some(response.into_inner())
     }
 
     /// Asks a node for its replica's time of a group. Returns `None` without a response.
     pub async fn ask_time(&self, node: NodeId, group: RaftGroupId) -> Option<TimeResponse> {
         let mut request = Request::new(TimeRequest { group });
-        request.set_timeout(REQUEST_TIMEOUT);
+        request.set_timeout(self.request_timeout());
         let mut client = NodeClient::new(self.channel(node)?);
-        let response = tokio::time::timeout(REQUEST_TIMEOUT, client.time(request)).await.ok()?.ok()?;
+        let response = tokio::time::timeout(self.request_timeout(), client.time(request)).await.ok()?.ok()?;
         Some(response.into_inner())
     }
 
@@ -437,7 +451,7 @@ impl Peers {
     ) -> Result<Option<QueueEntry>, Status> {
         let mut request =
             Request::new(LookupRequest { namespace: namespace.to_owned(), name: name.to_owned() });
-        request.set_timeout(deadline);
+        request.set_timeout(remote.pace.allow(deadline));
         let entry = forward::node_call(remote, deadline, remote.client().lookup(request)).await?.entry;
         if entry.is_empty() {
             return Ok(None);
@@ -473,7 +487,7 @@ impl Peers {
         let hello = HelloRequest { wants_hello: !peer.contact().has_sent_hello(), ..hello.clone() };
         let mut client = NodeClient::new(self.channel(node)?);
         let since = peer.unanswered_since().unwrap_or_else(Instant::now);
-        let response = tokio::time::timeout(REQUEST_TIMEOUT, client.hello(hello)).await;
+        let response = tokio::time::timeout(self.request_timeout(), client.hello(hello)).await;
         let response = response.ok().and_then(Result::ok).map(tonic::Response::into_inner);
         *peer.unanswered_since.lock() = response.is_none().then_some(since);
         // A node with another disk is another node.

@@ -16,7 +16,7 @@ use super::listener::FRAME_BYTES;
 use super::transport::{AcceptedConnection, BoundListener, Listen};
 
 /// Time to make a TCP connection to a peer before the attempt counts as failed.
-const CONNECT_TIMEOUT: Duration = Duration::from_millis(1000);
+pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_millis(1000);
 /// A peer connection that has been silent for this long is probed with an HTTP/2 ping.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_millis(1000);
 /// The peer has this long to answer the ping. After that the connection is closed.

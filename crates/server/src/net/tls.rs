@@ -40,7 +40,7 @@ use crate::config::TlsSection;
 use crate::net::crl::CrlSet;
 use crate::net::gateway_certificate::GatewayCertificate;
 use crate::net::revocable::RevocableSocket;
-use crate::net::tcp::peer_endpoint;
+use crate::net::tcp::{CONNECT_TIMEOUT, peer_endpoint};
 use crate::net::tls_verifier::{
     PolicyVerifier, accept_expired, accept_nodes, chain_of, identify_client, is_about_certificate, node_name,
     parse_certificates, uri_in,
@@ -447,7 +447,8 @@ impl Dialer for TlsDialer {
             async move {
                 let host = uri.host().ok_or(io::ErrorKind::InvalidInput)?;
                 let port = uri.port_u16().ok_or(io::ErrorKind::InvalidInput)?;
-                let stream = TcpStream::connect((host.trim_matches(['[', ']']), port)).await?;
+                let connecting = TcpStream::connect((host.trim_matches(['[', ']']), port));
+                let stream = tokio::time::timeout(CONNECT_TIMEOUT, connecting).await??;
                 stream.set_nodelay(true)?;
                 let stream =
                     TlsConnector::from(tls.configs().await.peer_client).connect(node_name(), stream).await?;
@@ -458,6 +459,10 @@ impl Dialer for TlsDialer {
                 Ok::<_, io::Error>(TokioIo::new(RevocableSocket::new(stream, &chain, tls.crls.as_ref())))
             }
         });
-        peer_endpoint(address).connect_with_connector_lazy(connect).into()
+        // The endpoint's timeout includes the handshake, which takes round trips of its own.
+        peer_endpoint(address)
+            .connect_timeout(3 * CONNECT_TIMEOUT)
+            .connect_with_connector_lazy(connect)
+            .into()
     }
 }

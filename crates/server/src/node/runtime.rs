@@ -127,7 +127,8 @@ impl NodeRuntime {
             Groups::new(context(&identity, &wal, platform, &effect_router, &config, Arc::clone(&on_fatal)));
         // `set` cannot fail: these cells are set only here, and this runs once.
         let _ = late_routes.raft.set(listener::raft_routes(&groups));
-        let peers = Arc::new(Peers::new(Arc::clone(&platform.dialer), &identity.plan, identity.node));
+        let peers =
+            Arc::new(Peers::new(Arc::clone(&platform.dialer), &groups, &identity.plan, identity.node));
         let stop = self.stop.clone();
         let traces = platform
             .span_sink
@@ -399,6 +400,7 @@ async fn open_catalog(
         health: NodeHealth::new(
             identity.node,
             Arc::clone(&manager.peers),
+            Arc::clone(&manager.groups),
             Arc::clone(&disk_monitor),
             Arc::clone(&platform.access),
             platform.tls.clone(),

@@ -13,7 +13,7 @@ use crate::node::RunningNode;
 use crate::replica::Replica;
 use crate::routing::node_state::NodeState;
 
-/// Timeout for transferring all leaderships.
+/// Timeout for transferring all leaderships on a fast cluster.
 pub const HANDOVER_MAX: Duration = Duration::from_secs(3);
 /// Timeout for client calls to finish, after the leaderships have been transferred.
 pub const DRAIN_MAX: Duration = Duration::from_secs(2);
@@ -88,7 +88,7 @@ pub(crate) async fn hand_over_leaderships(state: &NodeState, may_lead: impl Fn(N
     let shards = state.replicas();
     let led: Vec<_> = shards.iter().filter(|shard| shard.is_leader()).collect();
     let work = join_all(led.iter().map(|shard| hand_over_leadership(state, shard, &may_lead)));
-    if tokio::time::timeout(HANDOVER_MAX, work).await.is_err() {
+    if tokio::time::timeout(HANDOVER_MAX + state.groups.pace().round(), work).await.is_err() {
         tracing::warn!("not every leadership was handed over in time");
     }
 }

@@ -27,10 +27,7 @@ pub const TICK_INTERVAL_MIN: Duration = Duration::from_millis(10);
 /// Maximum sleep before the due time is checked again. The computer may have been suspended meanwhile, which
 /// also stops timers.
 pub const TICK_SLEEP_MAX: Duration = Duration::from_secs(5);
-/// A leader that has no quorum for this long closes its consumers' streams, so that they look for another
-/// leader. If the quorum comes back later, it transfers its leadership.
-const QUORUM_LOSS_TIMEOUT: Duration = Duration::from_secs(2);
-/// Delay before a rejected `TermStart` or a failed leadership transfer is retried.
+/// Delay before a rejected `TermStart` is retried.
 const TERM_RETRY_DELAY: Duration = Duration::from_millis(20);
 /// Interval at which the replicas compare their digests, as long as entries are applied.
 const DIGEST_CHECK_INTERVAL: Duration = Duration::from_secs(10);
@@ -49,7 +46,7 @@ async fn follow_leadership(replica: &Replica, dispatcher: &Dispatcher, stop: &Ca
     loop {
         let current = leadership.borrow_and_update().clone();
         let changed = if current.is_leader && current.term == opened_term {
-            stop.run_until_cancelled(transfer_leadership(replica)).await
+            stop.run_until_cancelled(give_up_term(replica, current.term)).await
         } else if current.is_leader {
             let led = lead_term(replica, dispatcher, &current, &mut leadership, &mut opened_term);
             stop.run_until_cancelled(led).await
@@ -73,7 +70,7 @@ async fn lead_term(
     opened_term: &mut u64,
 ) -> bool {
     tokio::select! {
-        alive = wait_term_end(current, leadership) => return alive,
+        alive = wait_term_end(replica, current, leadership) => return alive,
         () = replica.clock_sync.prepare_to_lead() => {}
     }
     replica.clock.begin_term();
@@ -90,7 +87,7 @@ async fn lead_term(
     *opened_term = current.term;
     replica.batcher.open(current.term);
     let is_running = tokio::select! {
-        alive = wait_term_end(current, leadership) => alive,
+        alive = wait_term_end(replica, current, leadership) => alive,
         // Raft rejects a queued entry while the leader's lease has lapsed, so open the term again. Without
         // `TermStart`, the consumers of earlier terms would stay attached, and be assigned messages that
         // nobody receives.
@@ -119,28 +116,25 @@ async fn lead_term(
     is_running
 }
 
-/// Transfers leadership to another voter, after this term was closed here for lack of a quorum. Such a term
-/// cannot be resumed: its consumers' streams were closed, but the state machine still has the consumers as
-/// attached. The next leader's `TermStart` detaches them.
+/// Ends a term that was closed here for lack of a quorum. Such a term cannot be resumed: its consumers'
+/// streams were closed, but the state machine still has the consumers as attached. The next leader's
+/// `TermStart` detaches them.
 ///
-/// Always returns `true`, so that the caller checks the leadership again and retries if necessary.
-async fn transfer_leadership(own_replica: &Replica) -> bool {
-    let status = own_replica.group.status();
-    for voter in status.voters.into_keys().filter(|replica| *replica != status.replica) {
-        match own_replica.group.transfer_leader(voter).await {
-            Ok(()) => return true,
-            Err(error) => {
-                tracing::debug!(group_id = own_replica.id(), %error, "leadership transfer failed; retrying")
-            }
-        }
-    }
+/// Always returns `true`, so that the caller checks the leadership again.
+async fn give_up_term(replica: &Replica, term: u64) -> bool {
+    replica.group.step_down(term).await;
     tokio::time::sleep(TERM_RETRY_DELAY).await;
     true
 }
 
-/// Waits until this replica has lost its term, or has had no quorum for [`QUORUM_LOSS_TIMEOUT`]. Returns
-/// `false` if the group has stopped.
-async fn wait_term_end(current: &Leadership, leadership: &mut watch::Receiver<Leadership>) -> bool {
+/// Waits until this replica has lost its term, or has had no quorum for too long. A replica whose log hangs
+/// cannot leave its term, but must close its consumers' streams all the same. Returns `false` if the group
+/// has stopped.
+async fn wait_term_end(
+    replica: &Replica,
+    current: &Leadership,
+    leadership: &mut watch::Receiver<Leadership>,
+) -> bool {
     let is_same_term = |next: &Leadership| next.term == current.term && next.leader == current.leader;
     loop {
         if leadership.wait_for(|next| !next.is_leader || !is_same_term(next)).await.is_err() {
@@ -149,7 +143,7 @@ async fn wait_term_end(current: &Leadership, leadership: &mut watch::Receiver<Le
         // Until another term begins, no other replica can serve the group, with or without a quorum. So a
         // brief loss of the quorum must not close every stream.
         let quorum_back = leadership.wait_for(|next| next.is_leader || !is_same_term(next));
-        match tokio::time::timeout(QUORUM_LOSS_TIMEOUT, quorum_back).await {
+        match tokio::time::timeout(replica.group.quorum_loss_timeout(), quorum_back).await {
             Ok(Ok(next)) if next.is_leader && is_same_term(&next) => {}
             Ok(Ok(_)) | Err(_) => return true,
             Ok(Err(_)) => return false,

@@ -130,13 +130,13 @@ impl Replica {
         }
     }
 
-    /// Waits, for at most `LOGGED_ENTRIES_WAIT`, until the entries that are currently in the log have been
+    /// Waits, for a short while, until the entries that are currently in the log have been
     /// applied. After a leadership transfer, a former leader learns from the new one which of its last
     /// entries are committed.
     pub async fn wait_for_logged_entries(&self) {
         let last_index = self.group.status().last_index;
         let applied = self.wait_until(|machine| (machine.applied_index() >= last_index).then_some(()));
-        let _ = tokio::time::timeout(LOGGED_ENTRIES_WAIT, applied).await;
+        let _ = tokio::time::timeout(self.group.pace().allow(LOGGED_ENTRIES_WAIT), applied).await;
     }
 
     /// Starts `work` whenever this node becomes the group's leader, and cancels it when that term ends.

@@ -23,7 +23,7 @@ use crate::replica::Replica;
 use crate::routing::node_state::NodeState;
 use crate::status::{self, Reason};
 
-/// How long a request waits for a group to elect a leader. After that it fails with `NO_LEADER`.
+/// How long a request waits for a group to elect a leader on a fast cluster. After that it fails with `NO_LEADER`.
 pub const LEADER_WAIT: Duration = Duration::from_secs(2);
 /// How long a request waits for the catalog's leader to look up a name.
 pub const LOOKUP_DEADLINE: Duration = Duration::from_secs(3);
@@ -190,7 +190,7 @@ pub async fn find_leader(state: &NodeState, caller: &Caller, group: RaftGroupId)
     }
     let known =
         leadership.wait_for(|now| now.is_leader || now.leader.is_some_and(|(_, node)| node != state.node()));
-    let leader = match tokio::time::timeout(LEADER_WAIT, known).await {
+    let leader = match tokio::time::timeout(LEADER_WAIT + state.groups.pace().round(), known).await {
         Ok(Ok(now)) if now.is_leader => return Ok(Leader::Local(replica)),
         Ok(Ok(now)) => now.leader.map(|(_, node)| node),
         Ok(Err(_)) => return Err(status::unavailable("the node is stopping")),

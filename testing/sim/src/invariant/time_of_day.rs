@@ -19,6 +19,7 @@ pub(super) fn check(history: &History, index: &Index) -> Result<(), String> {
     let (mut least_ms, mut most_ms) = (0, 0);
     let mut last = BTreeMap::new();
     let mut first_seen_us = BTreeMap::new();
+    let mut applied_max = BTreeMap::new();
     for (at, event) in history.events.iter().enumerate() {
         match &event.kind {
             EventKind::Clock { ahead_ms, .. } => {
@@ -33,7 +34,11 @@ pub(super) fn check(history: &History, index: &Index) -> Result<(), String> {
                 let told_ms = replica.machine_time_ms.saturating_add_signed(replica.wall_offset_ms);
                 let ahead_ms = told_ms.wrapping_sub(true_ms).cast_signed();
                 let bounds = least_ms - WAITED_MAX_MS - TOLERANCE_MS..=most_ms + TOLERANCE_MS;
-                if !bounds.contains(&ahead_ms) {
+                // A replica that catches up shows stamps that the others have passed between two samples.
+                let newest = applied_max.entry(replica.group).or_insert(replica.applied);
+                *newest = replica.applied.max(*newest);
+                let is_old = replica.applied < *newest && ahead_ms < 0;
+                if !bounds.contains(&ahead_ms) && !is_old {
                     return Err(format!(
                         "event {at}: the time of day is wrong by {ahead_ms} ms, clocks were by {least_ms} to \
                          {most_ms}: {replica:?}"

@@ -3,6 +3,7 @@
 //! Elections and quiet spells alternate with a little work. The rule `majority-serves`: a majority whose
 //! disks and links work at all serves every call, within a time in proportion to its slowness.
 
+mod conditions;
 mod errands;
 
 use std::time::Duration;
@@ -19,12 +20,15 @@ use crate::script::Outcome;
 use crate::slowness::Slowness;
 use crate::world::World;
 use crate::{determinism, trace};
+use conditions::SeenConditions;
 use errands::Errands;
 
 /// What a fast cluster may take to start, or to take a node back.
 const SETTLE_TIME: Duration = Duration::from_secs(15);
 /// The number of commit times that a slow cluster may take in addition.
 const SETTLE_COMMITS: u32 = 40;
+/// The time in which a node pings each peer often enough to call its link slow.
+const JUDGING_TIME: Duration = Duration::from_secs(12);
 /// What disturbs the cluster in one run.
 const DISTURBANCES: usize = 3;
 /// The length of a quiet spell, ms. Idle shards fall asleep in it.
@@ -57,6 +61,7 @@ struct SlowRun {
     random: Random,
     slowness: Slowness,
     errands: Errands,
+    conditions: SeenConditions,
     report: Report,
 }
 
@@ -74,13 +79,17 @@ pub fn run(config: RunConfig) -> Report {
         random: Random::new(seed, 99),
         slowness,
         errands: Errands::new(slowness.commit_time()),
+        conditions: SeenConditions::default(),
         report: Report { seed, transport, nodes: setup.nodes, ..Report::default() },
     };
     let outcome = run.run_phases();
-    let SlowRun { world, recorder, errands, mut report, .. } = run;
+    let SlowRun { world, recorder, errands, conditions, mut report, .. } = run;
     if let Err(why) = outcome {
         let evidence = format!("with {slowness}, at {:?}: {why}", world.now());
         report.violations.push(Violation { invariant: "majority-serves".to_owned(), evidence });
+    } else if let Err(why) = conditions.check(&slowness, setup.nodes) {
+        let evidence = format!("with {slowness}: {why}");
+        report.violations.push(Violation { invariant: "slowness-is-named".to_owned(), evidence });
     }
     let history = recorder.take();
     report.count(&history);
@@ -113,6 +122,8 @@ impl SlowRun {
             }
             self.disturb()?;
         }
+        // A node that has just started needs several seconds to judge its links.
+        self.rest(JUDGING_TIME)?;
         self.serve("a queue comes and goes", None, Errands::use_new_queue)
     }
 
@@ -132,7 +143,12 @@ impl SlowRun {
         if self.random.chance(40) {
             return Ok(());
         }
-        let until = self.world.now() + Duration::from_millis(self.random.within(QUIET_MS));
+        let time = Duration::from_millis(self.random.within(QUIET_MS));
+        self.rest(time)
+    }
+
+    fn rest(&mut self, time: Duration) -> Outcome {
+        let until = self.world.now() + time;
         self.world.run_until("a quiet spell passes", |world| world.now() >= until)
     }
 
@@ -182,7 +198,10 @@ impl SlowRun {
         let errands = self.errands.clone();
         let slot = self.world.spawn(&nodes, async move |client| errand(errands, client).await);
         // Each errand has a limit of its own.
-        self.world.run_within(what, Duration::MAX, |_| slot.borrow().is_some())?;
+        self.world.run_within(what, Duration::MAX, |world| {
+            self.conditions.look(world);
+            slot.borrow().is_some()
+        })?;
         let outcome = slot.take().expect("it was waited for");
         outcome.map_err(|why| format!("{what}: {why}\n  {}", self.world.describe()).into())
     }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use phalanx_proto::health::ConditionKind;
 use phalanx_raft::Executor;
 use phalanx_server::platform::threads::{TaskExecutor, TaskLogDriver};
 
@@ -63,6 +64,12 @@ impl World {
                 );
             }
         }
+    }
+
+    /// What the running members say is wrong with them, by node.
+    pub fn conditions_of_members(&self) -> impl Iterator<Item = (u64, ConditionKind)> {
+        let nodes = self.members().iter().filter_map(SimMachine::node);
+        nodes.flat_map(|node| node.conditions().into_iter().map(move |one| (node.node(), one.kind)))
     }
 
     /// Whether every member runs, is ready, and has a leader for each of its groups.

@@ -40,3 +40,9 @@ fn a_promoted_standby_region_has_all_that_its_report_claims() {
         assert_eq!(code, Some(0), "{text}");
     }
 }
+
+#[test]
+fn a_majority_serves_on_slow_disks_and_over_long_links() {
+    let (code, text) = sim(&["sweep", "--slow", "--transport", "message", "--seeds", "4", "--jobs", "2"]);
+    assert_eq!(code, Some(0), "{text}");
+}

@@ -29,7 +29,10 @@ fn append(index: u64, bytes: usize) -> v1::Append {
 
 fn matched(index: u64) -> v1::AppendResponse {
     let log_id = Some(v1::LogId { term: 1, index });
-    v1::AppendResponse { result: Some(v1::append_response::Result::Matched(v1::Matched { log_id })) }
+    v1::AppendResponse {
+        result: Some(v1::append_response::Result::Matched(v1::Matched { log_id })),
+        conflict_hint: None,
+    }
 }
 
 fn open_replica(peer: &v1::Peer, appends: Appends) -> Result<AppendResponses, Status> {

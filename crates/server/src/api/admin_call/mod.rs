@@ -118,7 +118,7 @@ impl AdminApi {
         let caller = Caller::from_request(self.listener, &request)?;
         let request = request.into_inner();
         let namespace = self.admit_any(&caller, &request, rule, target_of(&request))?;
-        let deadline = Instant::now() + caller.unary_deadline();
+        let deadline = Instant::now() + caller.unary_deadline(self.state.groups.pace());
         Ok(AdminCall { state: &self.state, caller, request, namespace, deadline, rule })
     }
 

@@ -237,7 +237,7 @@ async fn change<Q>(call: &AdminCall<'_, Q>, replica: &Replica, command: CommandK
     }
     // The other nodes learn of the commit from the next heartbeat. The caller's next call may go to any of
     // them, so the response waits for that.
-    tokio::time::sleep(2 * RaftOptions::default().heartbeat).await;
+    tokio::time::sleep(call.state.groups.pace().allow_link(2 * RaftOptions::default().heartbeat)).await;
     let others = call.state.peers.all().into_iter().filter(|(node, _)| *node != call.state.node());
     let spread = join_all(others.map(|(node, _)| wait_for_rules(call.state, node)));
     if tokio::time::timeout(SPREAD_MAX.min(time_left(call.deadline) / 2), spread).await.is_err() {

@@ -41,7 +41,7 @@ pub(super) fn is_for_other<Q>(call: &AdminCall<'_, Q>, node: NodeId) -> Result<b
 /// The timeout for a call that `node` serves from its local state.
 pub(in crate::api) fn time_to_answer(state: &NodeState, node: NodeId) -> Duration {
     let is_reachable = state.peers.get(node).is_some_and(|peer| peer.is_reachable());
-    if is_reachable { ANSWER_DEADLINE } else { SILENT_DEADLINE }
+    state.groups.pace().allow_link(if is_reachable { ANSWER_DEADLINE } else { SILENT_DEADLINE })
 }
 
 /// Sends the same request to another node on behalf of the same caller, and returns its response.

@@ -210,7 +210,7 @@ pub(in crate::api) async fn upgrade(state: &NodeState) -> Result<v1::UpgradeResp
         let command = Command::from(CommandKind::RaiseLevel(RaiseLevel { level }));
         run_on_leader(state, CATALOG, command, DECIDE_DEADLINE).await?;
         // The other nodes learn the level from the next heartbeat, and the caller may go to any of them.
-        tokio::time::sleep(2 * RaftOptions::default().heartbeat).await;
+        tokio::time::sleep(state.groups.pace().allow_link(2 * RaftOptions::default().heartbeat)).await;
         tracing::warn!(level, "the feature level was raised: no node can go back to an older version");
     }
     Ok(v1::UpgradeResponse {

@@ -17,7 +17,6 @@ use std::task::{Context, Poll};
 use futures::future::BoxFuture;
 use phalanx_state_machine::command::Command;
 use phalanx_state_machine::reply::Reply;
-use tokio::time::Instant;
 
 use super::limits::{STREAM_CAPACITY_DEADLINE, STREAM_COMMANDS_MAX, STREAM_WRITE_DEADLINE};
 use crate::replica::batcher::{Batcher, PendingReply, Reservation, Urgency, WriteError};
@@ -122,7 +121,7 @@ impl<T> Pipeline<T> {
                 None => match self.batcher.try_reserve(command) {
                     Some(reservation) => Ok(reservation),
                     None => {
-                        let deadline = Instant::now() + STREAM_CAPACITY_DEADLINE;
+                        let deadline = self.batcher.deadline_after(STREAM_CAPACITY_DEADLINE);
                         // The next iteration polls the new future, which registers the waker.
                         self.reserving = Some(Box::pin(self.batcher.reserve(command, deadline)));
                         continue;
@@ -137,7 +136,7 @@ impl<T> Pipeline<T> {
     /// Submits the first staged command with the capacity that was reserved for it.
     fn submit_next(&mut self, reservation: Result<Reservation, WriteError>) {
         let (tag, urgency, command) = self.staged.pop_front().expect("the caller looked at the front");
-        let deadline = Instant::now() + STREAM_WRITE_DEADLINE;
+        let deadline = self.batcher.deadline_after(STREAM_WRITE_DEADLINE);
         match reservation
             .and_then(|reservation| self.batcher.enqueue_reserved(reservation, command, urgency, deadline))
         {
@@ -168,6 +167,10 @@ mod tests {
     struct UnresponsiveLog;
 
     impl Log for UnresponsiveLog {
+        fn pace(&self) -> phalanx_raft::Pace {
+            phalanx_raft::Pace::default()
+        }
+
         fn group(&self) -> RaftGroupId {
             1
         }

@@ -419,7 +419,9 @@ fn acknowledge(local: &LocalQueue, params: &ReceiveParams, deliveries: &[v1::Del
     let tokens = deliveries.iter().map(|one| TokenRange { first: one.token, last: one.token }).collect();
     let item = SettleItem { action: SettleAction::Ack.into(), tokens, ..SettleItem::default() };
     let command = super::settle::command(local.uid, params.consumer, vec![item]);
-    if let Err(error) = local.replica.batcher.enqueue(command, Instant::now() + COMMAND_DEADLINE) {
+    if let Err(error) =
+        local.replica.batcher.enqueue(command, local.replica.batcher.deadline_after(COMMAND_DEADLINE))
+    {
         tracing::debug!(%error, "auto-ack failed: the messages stay until their leases end");
     }
 }

@@ -34,7 +34,7 @@ pub(in crate::api) async fn send(
     let id = convert::optional_id("request_id", &request.request_id)?;
     check_encoded(&mut request.messages, &format!("{namespace}/{queue}"))?;
     check_large_headers(&api.state, &request.messages)?;
-    let deadline = Instant::now() + caller.unary_deadline();
+    let deadline = Instant::now() + caller.unary_deadline(api.state.groups.pace());
     let rule = &authorize::SEND;
     let call = QueueCall {
         state: &api.state,

@@ -37,7 +37,7 @@ pub(super) async fn send_each(
         rule,
         namespace: convert::namespace(&request.namespace)?,
         queue: convert::queue_name("queue", &request.queue)?,
-        deadline: Instant::now() + caller.unary_deadline(),
+        deadline: Instant::now() + caller.unary_deadline(api.state.groups.pace()),
         // If this node retried, the rejection of one send would not prove that it wrote nothing.
         kind: CallKind::Write,
     };

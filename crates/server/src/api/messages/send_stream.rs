@@ -17,7 +17,6 @@ use phalanx_state_machine::command::{Command, CommandKind, Send};
 use phalanx_state_machine::ids::Id128;
 use phalanx_state_machine::reply::{Rejection, Reply};
 use tokio::sync::{mpsc, watch};
-use tokio::time::Instant;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::limits::{STREAM_COMMANDS_MAX, STREAM_WRITE_DEADLINE};
@@ -257,7 +256,7 @@ async fn was_applied(local: &LocalQueue, send: &Send) -> Result<bool, Status> {
     if send.producer_sequence == 0 {
         return Ok(false);
     }
-    let deadline = Instant::now() + STREAM_WRITE_DEADLINE;
+    let deadline = local.replica.batcher.deadline_after(STREAM_WRITE_DEADLINE);
     Ok(stored_reply(local, send.clone(), deadline).await?.is_some())
 }
 

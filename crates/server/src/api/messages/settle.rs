@@ -60,7 +60,7 @@ pub(in crate::api) async fn settle(
         check_supported(&api.state, RECEIVER_OPTIONS_LEVEL, "a late nack")?;
     }
     check_headers_level(&api.state, &request.items)?;
-    let deadline = Instant::now() + caller.unary_deadline();
+    let deadline = Instant::now() + caller.unary_deadline(api.state.groups.pace());
     let rule = &authorize::SETTLE;
     let call = QueueCall {
         state: &api.state,

@@ -87,7 +87,7 @@ pub(in crate::api) async fn transact(
     let mut names: Vec<&str> = settled.iter().chain(&sent_to).map(|(_, queue)| queue.as_str()).collect();
     let home_queue = names.remove(0);
     let queue = convert::queue_name("queue", home_queue)?;
-    let deadline = Instant::now() + caller.unary_deadline();
+    let deadline = Instant::now() + caller.unary_deadline(api.state.groups.pace());
     let rule = &authorize::TRANSACT;
     let call = QueueCall {
         state: &api.state,

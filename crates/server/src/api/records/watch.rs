@@ -54,7 +54,7 @@ pub(super) async fn open(
 ) -> Result<FrameStream<v1::WatchRecordsResponse>, Status> {
     match router::find_leader(state, caller, CATALOG).await? {
         Leader::Local(replica) => {
-            let deadline = Instant::now() + caller.unary_deadline();
+            let deadline = Instant::now() + caller.unary_deadline(state.groups.pace());
             let watch = RecordWatch::begin(replica, request.after_version, watched, deadline).await?;
             Ok(watch.into_frames(state.stop.clone()))
         }

@@ -57,7 +57,7 @@ pub async fn admit(state: &NodeState, request: JoinRequest) -> Result<JoinRespon
         let row = catalog.node(node).filter(|row| row.disk_id == store)?;
         Some((current_plan(catalog, state.cluster()), row.slots_above))
     });
-    match tokio::time::timeout(DECIDE_DEADLINE, known).await {
+    match tokio::time::timeout(state.groups.pace().allow(DECIDE_DEADLINE), known).await {
         Ok(Some((plan, since))) => {
             tracing::info!(node, %store, peer_address, "a disk has joined the cluster");
             Ok(JoinResponse { plan: Some(plan.to_proto()), since })

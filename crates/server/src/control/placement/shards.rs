@@ -58,7 +58,7 @@ pub async fn grow_to(state: &NodeState, total: u64) -> Result<(), Status> {
     run_on_leader(state, CATALOG, command, RECORD_DEADLINE).await?;
     tracing::info!(total, "shards were added");
     let known = state.catalog().wait_until(|machine| machine.catalog_state()?.group(total).map(drop));
-    let known = tokio::time::timeout(RECORD_DEADLINE, known).await.ok().flatten();
+    let known = tokio::time::timeout(state.groups.pace().allow(RECORD_DEADLINE), known).await.ok().flatten();
     known.ok_or_else(|| status::unavailable("the shards were added, but this node has not heard of them yet"))
 }
 

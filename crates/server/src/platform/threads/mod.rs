@@ -24,12 +24,21 @@ pub use tasks::{TaskExecutor, TaskLogDriver};
 
 /// Idle time after which the log's newest batch is marked: see [`Wal::mark_idle`].
 pub const IDLE_MARK_DELAY: Duration = Duration::from_millis(10);
+/// On a slow disk the mark waits longer, up to this. See [`idle_mark_delay`].
+const IDLE_MARK_DELAY_MAX: Duration = Duration::from_secs(3);
 /// The committer wakes at least this often, so that its heartbeat shows that it is alive.
 pub const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
 /// Delay before a write is retried on a full disk.
 pub const DISK_FULL_PAUSE: Duration = Duration::from_millis(100);
 /// Threads for blocking jobs (checkpoints, read-back, snapshots).
 const EXECUTOR_THREADS: usize = 4;
+
+/// How long the log must be idle after a write that took `write_time`, before its newest batch is marked. The
+/// mark needs a sync, and the next batch would wait for it. On a slow disk, that would double each step of an
+/// election, and each write of a client that waits for the one before.
+fn idle_mark_delay(write_time: Duration) -> Duration {
+    (write_time * 2).clamp(IDLE_MARK_DELAY, IDLE_MARK_DELAY_MAX)
+}
 
 /// Runs the log's committer.
 pub trait LogDriver: Send + Sync + 'static {
@@ -112,12 +121,15 @@ impl LogDriver for ThreadLogDriver {
 fn commit_loop(wal: &Wal, signal: &CommitterSignal) -> Result<(), phalanx_storage::Error> {
     let mut marked = false;
     let mut prepared = false;
+    let mut mark_delay = IDLE_MARK_DELAY;
     loop {
         signal.heartbeat.fetch_add(1, Ordering::Relaxed);
         let since = Instant::now();
         match wal.commit_pending() {
             Ok(true) => {
-                signal.write_times.observe(since.elapsed());
+                let write_time = since.elapsed();
+                signal.write_times.observe(write_time);
+                mark_delay = idle_mark_delay(write_time);
                 marked = false;
                 prepared = false;
                 continue;
@@ -146,9 +158,10 @@ fn commit_loop(wal: &Wal, signal: &CommitterSignal) -> Result<(), phalanx_storag
                 continue;
             }
         }
-        if signal.wait(if marked { HEARTBEAT_INTERVAL } else { IDLE_MARK_DELAY }) {
+        if signal.wait(if marked { HEARTBEAT_INTERVAL } else { mark_delay }) {
             continue;
         }
+        signal.heartbeat.fetch_add(1, Ordering::Relaxed);
         // Entries that are rejected for lack of space do not wake this loop, so it has to poll for free
         // space.
         prepared &= !wal.is_full();

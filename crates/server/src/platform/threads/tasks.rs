@@ -10,7 +10,9 @@ use tokio::sync::Notify;
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
 
-use super::{CommitterHandle, DISK_FULL_PAUSE, HEARTBEAT_INTERVAL, IDLE_MARK_DELAY, LogDriver};
+use super::{
+    CommitterHandle, DISK_FULL_PAUSE, HEARTBEAT_INTERVAL, IDLE_MARK_DELAY, LogDriver, idle_mark_delay,
+};
 
 /// Runs blocking jobs as tasks.
 #[derive(Clone, Copy, Debug)]
@@ -65,12 +67,15 @@ async fn commit_loop(
 ) -> Result<(), phalanx_storage::Error> {
     let mut marked = false;
     let mut prepared = false;
+    let mut mark_delay = IDLE_MARK_DELAY;
     loop {
+        let since = Instant::now();
         if !wal.is_idle() {
             tokio::time::sleep(sync_time()).await;
         }
         match wal.commit_pending() {
             Ok(true) => {
+                mark_delay = idle_mark_delay(since.elapsed());
                 marked = false;
                 prepared = false;
                 continue;
@@ -92,7 +97,7 @@ async fn commit_loop(
                 continue;
             }
         }
-        let idle_timeout = if marked { HEARTBEAT_INTERVAL } else { IDLE_MARK_DELAY };
+        let idle_timeout = if marked { HEARTBEAT_INTERVAL } else { mark_delay };
         if tokio::time::timeout(idle_timeout, pending.notified()).await.is_ok() {
             continue;
         }

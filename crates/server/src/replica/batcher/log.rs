@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use phalanx_raft::{Group, ProposeError};
+use phalanx_raft::{Group, Pace, ProposeError};
 use phalanx_state_machine::command::Batch;
 use phalanx_state_machine::ids::{NodeId, QueueUid, RaftGroupId};
 use phalanx_state_machine::reply::Reply;
@@ -46,6 +46,9 @@ pub trait Log: Send + Sync + 'static {
 
     /// The backlog of a queue, as of the last applied entry.
     fn backlog(&self, uid: QueueUid) -> Option<Backlog>;
+
+    /// How slow the cluster is.
+    fn pace(&self) -> Pace;
 }
 
 impl Log for Group {
@@ -55,6 +58,10 @@ impl Log for Group {
 
     fn leader(&self) -> Option<NodeId> {
         self.leadership().borrow().leader.map(|(_, node)| node)
+    }
+
+    fn pace(&self) -> Pace {
+        Group::pace(self)
     }
 
     fn wait_after(&self, bytes: usize) -> Duration {
@@ -87,6 +94,10 @@ impl Log for Group {
 
 /// Delegates to the shared log.
 impl<L: Log> Log for Arc<L> {
+    fn pace(&self) -> Pace {
+        L::pace(self)
+    }
+
     fn group(&self) -> RaftGroupId {
         (**self).group()
     }

@@ -175,12 +175,18 @@ impl Batcher {
         &self.shared.traffic
     }
 
-    /// Submits a command and waits for its reply, with a timeout of [`limits::COMMAND_DEADLINE`].
+    /// The deadline of a command that may take `timeout` on a fast cluster.
+    #[must_use]
+    pub fn deadline_after(&self, timeout: Duration) -> Instant {
+        Instant::now() + self.shared.log.pace().allow(timeout)
+    }
+
+    /// Submits a command and waits for its reply, for [`limits::COMMAND_DEADLINE`] on a fast cluster.
     ///
     /// # Errors
     /// See [`WriteError`].
     pub async fn submit(&self, command: Command) -> Result<Reply, WriteError> {
-        self.submit_within(command, limits::COMMAND_DEADLINE).await
+        self.enqueue(command, self.deadline_after(limits::COMMAND_DEADLINE))?.await
     }
 
     /// Submits a command and waits for its reply, with the given timeout.

@@ -31,6 +31,10 @@ impl<L: Log> Log for TracedLog<L> {
         self.log.group()
     }
 
+    fn pace(&self) -> phalanx_raft::Pace {
+        self.log.pace()
+    }
+
     fn leader(&self) -> Option<NodeId> {
         self.log.leader()
     }
