@@ -26,10 +26,6 @@ SEND_DEADLINE_S = 30.0
 SETTLE_DEADLINE_S = 30.0
 #: How long to wait for a node's response before failing over to another node, in seconds.
 STALL_TIMEOUT_S = 3.0
-#: While responses are slow, the stall timeout and a consumer's `CLOSE_DEADLINE_S` grow up to this multiple.
-STALL_FACTOR_MAX = 4
-#: How long after the last slow response they stay longer, in seconds.
-STALL_REMEMBERED_S = 60.0
 #: How long to wait for a leader's response before asking other nodes who the leader is, in seconds. Also the
 #: interval between these probes.
 DOUBT_AFTER_S = 0.3

@@ -22,7 +22,6 @@ from phalanx._core.backoff import Backoff
 from phalanx._core.connections import NotConnected, TooManyCalls
 from phalanx._core.router import QueueKey, Router
 from phalanx._core.rpc import Login, Method, Request, Response, Settings, Target
-from phalanx._core.stall import StallBackoff
 from phalanx._core.status import ErrorClass, Failure
 
 
@@ -49,23 +48,12 @@ class Core:
         self.settings = settings
         self.router = Router(addresses, settings)
         self.login = login
-        self.stall_backoff = StallBackoff(settings.stall_timeout)
         #: The cluster has at least this level.
         self.feature_level = 0
         #: The parts of partitioned queues, as they were last looked up.
         self.known_parts: Dict[QueueKey, Sequence[QueueKey]] = {}
         #: The uids that the first queues of earlier commits had.
         self.home_uids: Dict[QueueKey, int] = {}
-
-    @property
-    def stall_timeout(self) -> float:
-        """How long a stream waits for a response now, in seconds."""
-        return self.settings.stall_timeout * self.stall_backoff.factor
-
-    @property
-    def close_deadline(self) -> float:
-        """How long closing a consumer may take now, in seconds."""
-        return limits.CLOSE_DEADLINE_S * self.stall_backoff.factor
 
     def for_caller(self, login: Optional[Login]) -> Core:
         """Returns a copy with other credentials, which shares these connections."""
@@ -95,6 +83,9 @@ class Core:
         applied. An error with the `final_reason` is not retried.
         """
         end = time.monotonic() + (self.settings.request_deadline if deadline is None else deadline) + extra
+        # An attempt may take longer than a stream may stall, because the node itself may be waiting for an
+        # election.
+        attempt_max = self.settings.stall_timeout * 2 + extra
         backoff = Backoff()
         outcome_unknown = False
         refusal: Optional[errors.Error] = None
@@ -102,20 +93,13 @@ class Core:
             if self.router.closed:
                 raise _final_error(idempotency, outcome_unknown, errors.Closed("the client was closed"))
             target = only_target or await self._find(queue)
-            begin = time.monotonic()
-            timeout = end - begin
-            # A call that cannot be retried gains nothing by giving up before its deadline.
-            if idempotency is not Idempotency.NOT_IDEMPOTENT:
-                # An attempt may take longer than a stream may stall, because the node itself may be waiting
-                # for an election.
-                timeout = min(timeout, self.stall_timeout * 2 + extra)
+            timeout = min(end - time.monotonic(), attempt_max)
             attempt = self._attempt(target, method, request() if callable(request) else request, timeout)
             # Long polls are expected to be silent, so they do not trigger a leader probe.
             if queue is not None and only_target is None and not extra and self.router.is_known_leader(queue, target):
                 outcome = await self._unless_leader_changed(attempt, queue, target)
             else:
                 outcome = await attempt
-            self.stall_backoff.record(time.monotonic() - begin - extra)
             if not isinstance(outcome, Failure):
                 self.router.record_success(target)
                 return outcome
@@ -182,8 +166,6 @@ class Core:
 
     def update_router(self, queue: Optional[QueueKey], target: Target, failure: Failure) -> None:
         """Reports a failed attempt to the router, which may then choose another node."""
-        if failure.stalled_for is not None:
-            self.stall_backoff.record(failure.stalled_for)
         if failure.transport:
             self.router.record_failure(target)
         elif (

@@ -162,7 +162,7 @@ class ConsumerWorker:
         self.in_flight.close()
         self._work.notify_waiters()
         if self._tasks:
-            _, late = await asyncio.wait(self._tasks[:1], timeout=self._core.close_deadline)
+            _, late = await asyncio.wait(self._tasks[:1], timeout=limits.CLOSE_DEADLINE_S)
             await self.abort()
             if late:
                 raise errors.OutcomeUnknown("closing the consumer timed out")
@@ -263,7 +263,7 @@ class ConsumerWorker:
 
         Returns `None` if the application closed the consumer and no settle is pending.
         """
-        limit = self._core.stall_timeout
+        limit = self._core.settings.stall_timeout
         stall = Stall(limit)
 
         async def watch() -> Failure:

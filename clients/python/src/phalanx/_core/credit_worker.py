@@ -120,7 +120,7 @@ class CreditWorker:
         return frame or status.stream_ended(stream.target.address)
 
     async def _write(self, stream: _Stream) -> Optional[Failure]:
-        limit = self.core.stall_timeout
+        limit = self.core.settings.stall_timeout
         while True:
             frame = self._next_frame()
             if frame.ListFields():

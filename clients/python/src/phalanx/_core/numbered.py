@@ -48,7 +48,7 @@ async def send(core: Core, queue: QueueKey, producer_id: bytes, batch: pb.Produc
 
 async def _attempt(core: Core, queue: QueueKey, stream: _Stream, batch: pb.ProducerBatch) -> Union[List[Sent], Failure]:
     address = stream.target.address
-    limit = core.stall_timeout
+    limit = core.settings.stall_timeout
     try:
         await stream.write(pb.SendStreamRequest(batches=[batch]))
         frame = await asyncio.wait_for(stream.read(), limit)

@@ -197,7 +197,7 @@ class ProducerWorker:
 
         Returns `None` if the producer is closed and no batch is pending.
         """
-        limit = self._core.stall_timeout
+        limit = self._core.settings.stall_timeout
         stall = Stall(limit)
 
         async def watch() -> StreamEnd:

@@ -151,7 +151,7 @@ class ReceiverWorker:
     async def close(self) -> None:
         """Waits until all settles are complete."""
         if tasks := [worker._task for worker in self._all_workers() if worker._task is not None]:
-            await asyncio.wait(tasks, timeout=self._core.close_deadline)
+            await asyncio.wait(tasks, timeout=limits.CLOSE_DEADLINE_S)
         await self.abort()
 
     async def abort(self) -> None:

@@ -3,36 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-import math
 import time
 from typing import Optional
-
-from phalanx import limits
-
-
-class StallBackoff:
-    """Lengthens a client's stall timeout while responses are slow.
-
-    On a cluster whose commits take longer than the timeout, every retry would otherwise be given up just like
-    the first attempt.
-    """
-
-    def __init__(self, base: float) -> None:
-        self._base = base
-        self._factor = 1
-        self._until = 0.0
-
-    @property
-    def factor(self) -> int:
-        """The number by which the stall timeout is multiplied now."""
-        return self._factor if time.monotonic() < self._until else 1
-
-    def record(self, waited: float) -> None:
-        """Records that a response has taken this long, or has not come in that time."""
-        if 2 * waited > self._base > 0:
-            enough = min(math.ceil(2 * waited / self._base), limits.STALL_FACTOR_MAX)
-            self._factor = max(enough, self.factor)
-            self._until = time.monotonic() + limits.STALL_REMEMBERED_S
 
 
 class Stall:

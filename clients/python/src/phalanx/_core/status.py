@@ -7,7 +7,7 @@ outcome unknown.
 from __future__ import annotations
 
 import enum
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Dict, Optional, Tuple, Type
 
 import grpc
@@ -92,13 +92,11 @@ class Failure:
     transport: bool = False
     #: The retry delay that the server asked for, in seconds.
     retry_after: Optional[float] = None
-    #: If the node did not respond in time, how long the client has waited, in seconds.
-    stalled_for: Optional[float] = None
 
 
 def stalled(address: str, after: float) -> Failure:
     """The node did not respond in time."""
-    return replace(_unanswered(f"no response from {address} for {after:g} s"), stalled_for=after)
+    return _unanswered(f"no response from {address} for {after:g} s")
 
 
 def leader_changed(address: str) -> Failure:

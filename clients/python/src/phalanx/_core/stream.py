@@ -81,8 +81,7 @@ async def connect(
     Reports success or failure to the router.
     """
     target = await core.router.target(queue, core.login)
-    limit = core.stall_timeout
-    begin = time.monotonic()
+    limit = core.settings.stall_timeout
     stream: Optional[OpenStream[Request, Response]] = None
     try:
         stream = OpenStream(target, await target.stream(method, core.login))
@@ -99,7 +98,6 @@ async def connect(
         raise
     if failure is None and stream is not None:
         core.router.record_success(target)
-        core.stall_backoff.record(time.monotonic() - begin)
         return stream
     if stream is not None:
         stream.end()

@@ -61,7 +61,7 @@ class Client(HoldCalls):
     :param request_deadline: timeout for one call, retries included, in seconds.
     :param connect_timeout: timeout for setting up one connection, in seconds.
     :param stall_timeout: how long to wait for a node's response before failing over to another node, in
-        seconds. For a minute after a response has taken more than half of that, it is up to four times as long.
+        seconds.
     :param go_to_leader: whether to connect to leaders directly. With `False` the client uses only the given
         addresses, and those nodes forward its calls. Use this behind a load balancer.
     :param credentials: TLS credentials from ``grpc.ssl_channel_credentials``.

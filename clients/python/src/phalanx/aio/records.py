@@ -193,7 +193,7 @@ class RecordWatch:
             self._has_response = False
         stream = self._stream
         # A node may be waiting for an election. After its first response it may be silent.
-        limit = None if self._has_response else self._core.stall_timeout * 2
+        limit = None if self._has_response else self._core.settings.stall_timeout * 2
         try:
             frame = await asyncio.wait_for(stream.read(), limit)
         except asyncio.TimeoutError:
