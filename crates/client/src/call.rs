@@ -39,7 +39,7 @@ pub(crate) struct Call<'a> {
     pub(crate) only_target: Option<&'a Target>,
     pub(crate) idempotency: Idempotency,
     pub(crate) deadline: Instant,
-    /// Timeout of one attempt.
+    /// Timeout of the first attempt.
     pub(crate) attempt_max: Duration,
     /// Whether a slow response suggests that the leader is lost. `false` for long polls.
     pub(crate) expects_prompt_reply: bool,
@@ -68,10 +68,11 @@ impl Shared {
         F: Future<Output = Result<Response<T>, Status>>,
     {
         let mut attempts = Attempts::default();
+        let mut attempt_max = call.attempt_max;
         loop {
             let target = self.find_target(call, &attempts).await?;
             let begin = Instant::now();
-            let until = call.deadline.min(begin + call.attempt_max);
+            let until = call.deadline.min(begin + attempt_max);
             let failure = tokio::select! {
                 biased;
                 outcome = tokio::time::timeout_at(until, rpc(target.clone(), until)) => match outcome {
@@ -87,6 +88,11 @@ impl Shared {
                 },
                 () = self.leader_changed(call, &target) => Failure::leader_changed(&target.address),
             };
+            // On a slow cluster, a retry takes as long as this attempt would have. The node may have given up
+            // a little before the client.
+            if failure.class == ErrorClass::OutcomeUnknown && begin.elapsed() >= attempt_max / 4 * 3 {
+                attempt_max = attempt_max.saturating_mul(2);
+            }
             self.prepare_retry(call, &target, failure, &mut attempts).await?;
         }
     }

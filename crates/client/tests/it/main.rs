@@ -13,6 +13,7 @@ mod older_nodes;
 mod producer;
 mod routing;
 mod send_all;
+mod slow_cluster;
 mod stop_on_refusal;
 mod traces;
 mod unary;

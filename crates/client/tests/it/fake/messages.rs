@@ -33,6 +33,13 @@ impl Node {
         if state.queues.contains_key(queue) { Ok(()) } else { Err(refusal("QUEUE_NOT_FOUND", None)) }
     }
 
+    async fn commit(&self) {
+        let commit_time = self.cluster.state.lock().commit_time;
+        if !commit_time.is_zero() {
+            tokio::time::sleep(commit_time).await;
+        }
+    }
+
     /// Breaks every connection to this node.
     async fn break_connections<T>(&self) -> Result<T, Status> {
         self.cluster.net.cut(&name(self.id));
@@ -78,6 +85,7 @@ impl Node {
             };
             batches.extend(frame.batches);
             for batch in batches.drain(..) {
+                self.commit().await;
                 if !self.serve_batch(&open, batch, &to).await {
                     return;
                 }
@@ -163,6 +171,7 @@ impl Node {
                     }
                 });
             }
+            self.commit().await;
             if !frame.settle.is_empty() && !self.serve_settles(&id, frame.settle, &to) {
                 break;
             }
@@ -220,6 +229,7 @@ impl Messages for Node {
         self.cluster.state.lock().authorizations.push(authorization.unwrap_or_default().to_owned());
         let request = request.into_inner();
         self.enter(&request.queue)?;
+        self.commit().await;
         let cluster = self.cluster();
         let fault = cluster.lock().send_faults.pop_front().unwrap_or(Fault::None);
         self.respond_with_fault(fault, || {
@@ -289,6 +299,7 @@ impl Messages for Node {
         let first = frames.message().await?.and_then(|frame| frame.attach);
         let attach = first.ok_or_else(|| refusal("INVALID_ARGUMENT", None))?;
         self.enter(&attach.queue)?;
+        self.commit().await;
         let (to, out) = mpsc::unbounded_channel();
         let node = self.clone();
         node.cluster.state.lock().consume_streams += 1;

@@ -52,6 +52,8 @@ pub struct State {
     pub views: HashMap<u64, (u64, u64)>,
     /// Whether nodes that do not lead forward calls. Otherwise they refuse them.
     pub forwarding: bool,
+    /// How long a send, an attach, a frame of settles and a close take.
+    pub commit_time: Duration,
     /// One fault for each of the next unary sends and batches of streams.
     pub send_faults: VecDeque<Fault>,
     /// Batches of streams that contain this body are refused, and their numbers used up.
