@@ -363,7 +363,7 @@ STATES: dict[str, tuple[Callable[[Cluster], AbstractContextManager[None]], Row]]
     "two frozen": (two_frozen, NO_MAJORITY),
     "partitioned": (
         partitioned,
-        warning("(cut_off|node_silent)", "Node 3", ILL, " cut_off no_quorum", "NodeCutOff .*PeerUnreachable"),
+        warning("(cut_off|node_silent)", "Node 3", ILL, " cut_off no_leader", "NodeCutOff .*PeerUnreachable"),
     ),
     "disk full": (disk_full, warning("disk_full", ".*nearly full", "200 200 200", " disk_full", "DiskLow")),
     "disk hung": (disk_hung, warning("disk_hangs", ".*disk hangs", ILL, " .*disk_hangs no_quorum.*", "DiskHangs .*")),

@@ -81,7 +81,7 @@ pub enum Canary {
     RemovedFileAdopted,
     /// The log gives up a spare before the removal of the adopted file is synced.
     RemovalNotSynced,
-    /// The election timeout is a constant, however long a vote takes.
+    /// The timeouts of an election are constants, however long a vote takes.
     ElectionTimerFixed,
     /// The response to a heartbeat is dropped if it arrives after the next heartbeat is due.
     LateHeartbeatDropped,
