@@ -107,7 +107,7 @@ impl TakenCut {
             if group.applied_term() != term {
                 return Err(ProposeError::NotLeader { group: group.id(), leader: None }.into());
             }
-            let why = match tokio::time::timeout(deadline, rows).await {
+            let why = match tokio::time::timeout(group.pace().allow(deadline), rows).await {
                 Ok(Ok(Ok(rows))) => return Ok(part_stream(rows).boxed()),
                 Ok(Ok(Err(error))) => error.to_string(),
                 Ok(Err(ended)) => ended.to_string(),

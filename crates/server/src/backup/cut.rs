@@ -12,6 +12,7 @@ use futures::future::{BoxFuture, try_join_all};
 use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _};
 use phalanx_proto::raft::v1::snapshot_part::Part;
 use phalanx_proto::raft::v1::{CutRequest, CutResponse, CutStep, SnapshotPart};
+use phalanx_raft::Pace;
 use phalanx_state_machine::ids::{NodeId, RaftGroupId};
 use tokio::sync::{Mutex, mpsc};
 use tokio::time::Instant;
@@ -35,7 +36,7 @@ const PREPARE_MS: u64 = 1_000;
 /// How long clients may be paused in the first attempt, in milliseconds.
 const PAUSE_MS: u64 = 100;
 /// The two limits grow linearly with each attempt that reaches all leaders, up to this multiple, so that a
-/// slow cluster can also make backups.
+/// busy cluster can also make backups.
 const LIMIT_FACTOR_MAX: u64 = 10;
 
 /// The groups of a cut, each with the node that holds its rows.
@@ -55,13 +56,13 @@ impl Cut {
     /// # Errors
     /// When some group has had no stable leader for [`RETRY_DEADLINE`].
     pub(super) async fn take(state: &Arc<NodeState>, groups: &[RaftGroupId]) -> Result<Option<Self>, Status> {
-        let until = Instant::now() + RETRY_DEADLINE;
+        let until = Instant::now() + state.groups.pace().allow(RETRY_DEADLINE);
         let mut limit_factor = 0;
         loop {
             let taken = match begin(state, groups).await {
                 Ok(holders) => {
                     limit_factor = LIMIT_FACTOR_MAX.min(limit_factor + 1);
-                    Self::of(holders, limit_factor).await
+                    Self::of(holders, limit_factor, state.groups.pace()).await
                 }
                 Err(error) if error.code() == Code::Unimplemented => return Ok(None),
                 Err(error) => Err(error),
@@ -78,12 +79,18 @@ impl Cut {
         }
     }
 
-    async fn of(mut holders: Vec<Holder>, limit_factor: u64) -> Result<Self, Status> {
-        let steps = [(CutStep::Prepare, PREPARE_MS), (CutStep::Pause, PAUSE_MS), (CutStep::Resume, 0)];
-        for (step, limit_ms) in steps {
+    async fn of(mut holders: Vec<Holder>, limit_factor: u64, pace: Pace) -> Result<Self, Status> {
+        let limit = |first_ms: u64| Duration::from_millis(first_ms * limit_factor);
+        // Preparing waits for a checkpoint. The pause waits for no disk, but for a round trip to each node.
+        let steps = [
+            (CutStep::Prepare, pace.allow(limit(PREPARE_MS))),
+            (CutStep::Pause, pace.allow_link(limit(PAUSE_MS))),
+            (CutStep::Resume, Duration::ZERO),
+        ];
+        for (step, limit) in steps {
             let request =
-                CutRequest { step: step.into(), groups: Vec::new(), limit_ms: limit_ms * limit_factor };
-            try_join_all(holders.iter_mut().map(|holder| holder.take_step(request.clone()))).await?;
+                CutRequest { step: step.into(), groups: Vec::new(), limit_ms: limit.as_millis() as u64 };
+            try_join_all(holders.iter_mut().map(|holder| holder.take_step(request.clone(), pace))).await?;
         }
         let mut by_group = BTreeMap::new();
         for holder in holders {
@@ -149,9 +156,9 @@ impl Holder {
         Ok(holder)
     }
 
-    async fn take_step(&mut self, request: CutRequest) -> Result<(), Status> {
+    async fn take_step(&mut self, request: CutRequest, pace: Pace) -> Result<(), Status> {
         self.send(request);
-        self.receive(BEGIN_DEADLINE).await.map(drop)
+        self.receive(pace.allow(BEGIN_DEADLINE)).await.map(drop)
     }
 
     fn send(&self, request: CutRequest) {

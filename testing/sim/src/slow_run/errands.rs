@@ -6,6 +6,7 @@ use std::fmt::Display;
 use std::rc::Rc;
 use std::time::Duration;
 
+use futures::TryStreamExt as _;
 use phalanx_client::{Client, Consumer, Delivery, Message, QueueSettings};
 
 use crate::script::Outcome;
@@ -17,6 +18,8 @@ const CALL_TIME: Duration = Duration::from_secs(6);
 /// The number of commit times that a call may take in addition. An election takes about five, and the
 /// longest call has four commits, each of which may wait for the one before it.
 const CALL_COMMITS: u32 = 14;
+/// A backup or a move may take as long as so many calls.
+const OPERATION_CALLS: u32 = 3;
 /// Rejected messages go from the first queue to the second. They are created one after the other, so they
 /// are on different shards.
 const WORK: &str = "work";
@@ -75,6 +78,26 @@ impl Errands {
         self.take(&client, NAME, &body).await?;
         self.timed("delete the queue", client.admin().delete_queue(NAME)).await?;
         Ok(())
+    }
+
+    /// Makes a backup, and moves a queue with a message in it to the other shard.
+    pub(super) async fn operate(self, client: Client) -> Outcome {
+        let patient = Self { call_time_max: self.call_time_max * OPERATION_CALLS, ..self.clone() };
+        let admin = client.admin();
+        let body = self.send(&client, FAILED).await?;
+        let backup = async { admin.create_backup().await?.try_collect::<Vec<_>>().await };
+        patient.timed("make a backup", backup).await?;
+
+        let from = self.timed("read the totals", admin.queue_info(FAILED)).await?.queue.shard;
+        let moved = async {
+            admin.move_queue(FAILED, 3 - from).await?;
+            while admin.queue_info(FAILED).await?.queue.shard == from {
+                tokio::time::sleep(Duration::from_secs(1)).await;
+            }
+            Outcome::Ok(())
+        };
+        patient.timed("move a queue", moved).await?;
+        self.take(&client, FAILED, &body).await
     }
 
     /// Returns the body.

@@ -124,7 +124,11 @@ impl SlowRun {
         }
         // A node that has just started needs several seconds to judge its links.
         self.rest(JUDGING_TIME)?;
-        self.serve("a queue comes and goes", None, Errands::use_new_queue)
+        if self.random.chance(50) {
+            self.serve("a queue comes and goes", None, Errands::use_new_queue)
+        } else {
+            self.serve("an operator works", None, Errands::operate)
+        }
     }
 
     fn slow_down(&mut self) {

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures::FutureExt as _;
+use phalanx_raft::Pace;
 use phalanx_raft::checkpoint::move_reader::{MoveJournal, MoveRows};
 use phalanx_state_machine::catalog::{Migration, QueueState};
 use phalanx_state_machine::command::{CommandKind, HandOver, HandOverStep, MoveStep, StepMove};
@@ -137,7 +138,10 @@ impl<'a> Attempt<'a> {
         self.check_before_closing(&destination).await?;
         catch_up(journal, &mut destination).await?;
         let began = Instant::now();
-        let closing = tokio::time::timeout(closed_time(migration), self.close(journal, &mut destination));
+        let closing = tokio::time::timeout(
+            closed_time(migration, self.state.groups.pace()),
+            self.close(journal, &mut destination),
+        );
         closing.await.map_err(|_| too_slow(migration))??;
         let closed_ms = began.elapsed().as_millis() as u64;
         let bytes = self.copied_bytes.load(Ordering::Relaxed);
@@ -200,10 +204,10 @@ impl<'a> Attempt<'a> {
     }
 }
 
-/// How long the queue may stay closed. An operator's move gets more time with each attempt, so that a slow
-/// cluster can also move queues.
-fn closed_time(migration: Migration) -> Duration {
-    if migration.is_automatic { CLOSED_TIME } else { CLOSED_TIME * migration.attempts }
+/// How long the queue may stay closed. An operator's move gets more time on a slow cluster, and with each
+/// attempt. The balancer's move does not, because nobody has asked for such a pause.
+fn closed_time(migration: Migration, pace: Pace) -> Duration {
+    if migration.is_automatic { CLOSED_TIME } else { pace.allow(CLOSED_TIME) * migration.attempts }
 }
 
 /// The failure after a timeout. The balancer's moves are not retried, because the pauses could add up for a
@@ -239,10 +243,12 @@ mod tests {
     #[test]
     fn only_an_operators_move_may_pause_longer_or_again() {
         let manual = Migration { attempts: 3, ..Migration::default() };
-        assert_eq!(closed_time(manual), CLOSED_TIME * 3);
+        let slow = Pace { sync: Duration::from_secs(1), ..Pace::default() };
+        assert_eq!(closed_time(manual, Pace::default()), CLOSED_TIME * 3);
+        assert!(closed_time(manual, slow) > 3 * slow.sync);
         assert!(matches!(too_slow(manual), MoveFailure::Interrupted(_)));
         let automatic = Migration { is_automatic: true, ..manual };
-        assert_eq!(closed_time(automatic), CLOSED_TIME);
+        assert_eq!(closed_time(automatic, slow), CLOSED_TIME);
         assert!(matches!(too_slow(automatic), MoveFailure::Final(_)));
     }
 }
