@@ -5,6 +5,7 @@
 //! is a black box with an API, a data directory and a clock.
 #![deny(missing_docs)]
 
+pub mod beside_etcd;
 pub mod check;
 pub mod cluster;
 pub mod command;

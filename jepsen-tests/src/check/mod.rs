@@ -42,6 +42,7 @@ mod schedules;
 pub mod selectors;
 pub mod self_healing;
 mod sessions;
+pub mod slowness;
 mod stream_order;
 mod tally;
 mod totals;
@@ -231,6 +232,7 @@ pub fn check(events: &[Event]) -> CheckResults {
         in_backups,
         on_standby,
         self_healing::check(&index),
+        slowness::check(&index),
         health::check(&index),
         cluster::coverage(&index),
         gateway_coverage::check(&index),

@@ -51,6 +51,8 @@ fn workload_and_faults(canary: Canary) -> Option<(&'static str, &'static str)> {
         Canary::DescriptorsUnbounded => ("backlog", "descriptors"),
         Canary::CopyWithoutLog => ("archive", "slow-copy"),
         Canary::ConditionsWithheld => ("health", "hung-disk"),
+        Canary::ElectionTimerFixed => ("steady", "steady-disk"),
+        Canary::LateHeartbeatDropped => ("steady", "steady-link"),
         Canary::BackupWithoutCut
         | Canary::StandbyTrustsIndex
         | Canary::MoveWithoutRoom
@@ -66,6 +68,8 @@ fn workload_and_faults(canary: Canary) -> Option<(&'static str, &'static str)> {
         | Canary::StartTrustsNames
         | Canary::RemovedFileAdopted
         | Canary::RemovalNotSynced
+        | Canary::InboxOutlivesSource
+        | Canary::ProducersUncounted
         | Canary::ReplacedClusterServes => return None,
     })
 }

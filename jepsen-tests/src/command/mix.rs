@@ -1,7 +1,7 @@
 //! `jepsen soak --mix`: what each seed draws, and which pairs have met.
 //!
 //! The draws are from [`workload::ALL`] and [`Fault::ALL`], so a new workload or fault takes part as soon as
-//! it has a name.
+//! it has a name. Only steady slowness is left out.
 
 use std::collections::BTreeSet;
 
@@ -51,7 +51,7 @@ impl Mix {
     /// Draws `workload_count` workloads with clients, and some of the `possible` faults.
     pub fn of(seed: u64, workload_count: usize, possible: &[Fault]) -> Self {
         let mut random = SmallRng::seed_from_u64(seed ^ SEED_MASK);
-        let mut faults = Fault::ALL.map(|row| row.0).to_vec();
+        let mut faults: Vec<Fault> = faults().collect();
         faults.retain(|fault| random.random_ratio(percent(*fault), 100) && possible.contains(fault));
         // An ailment that needs a backlog needs it on its victim, and a spare node may have no replica.
         if faults.iter().any(|fault| !fault.workloads().is_empty()) {
@@ -115,13 +115,18 @@ fn percent(fault: Fault) -> u32 {
     }
 }
 
-/// All workloads but `mixed`, which only stands for others, and `bulk`, which needs the log for itself.
+fn faults() -> impl Iterator<Item = Fault> {
+    Fault::ALL.into_iter().map(|row| row.0).filter(|fault| !fault.is_steady())
+}
+
+/// All workloads but `mixed`, which only stands for others, `bulk`, which needs the log for itself, and
+/// `steady`, which has no clients.
 fn workload_names() -> impl Iterator<Item = &'static str> {
-    workload::ALL.iter().map(|row| row.0).filter(|name| !["mixed", "bulk"].contains(name))
+    workload::ALL.iter().map(|row| row.0).filter(|name| !["mixed", "bulk", "steady"].contains(name))
 }
 
 fn names() -> Vec<&'static str> {
-    workload_names().chain(Fault::ALL.map(|row| row.1)).chain(SEGMENTS.map(|row| row.1)).collect()
+    workload_names().chain(faults().map(Fault::name)).chain(SEGMENTS.map(|row| row.1)).collect()
 }
 
 /// Whether a seed can draw both.
@@ -193,6 +198,12 @@ mod tests {
                 assert_eq!(drawn.contains(&(one, other)), may_meet(one, other), "{one} and {other}");
             }
         }
+    }
+
+    #[test]
+    fn steady_slowness_strikes_only_where_it_is_named() {
+        let drawn = (0..1_000).flat_map(|seed| mix(seed).faults);
+        assert!(!drawn.chain(Fault::parse("all").unwrap()).any(Fault::is_steady));
     }
 
     #[test]

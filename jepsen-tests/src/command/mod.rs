@@ -1,6 +1,7 @@
 //! The command line.
 
 mod ailments;
+mod beside_etcd;
 mod canaries;
 mod failover;
 mod interrupt;
@@ -53,6 +54,11 @@ enum Command {
     /// Ends with 0 when 99 of 100 trials are within the bound (isolated: 2 s, killed: 0.5 s) and every
     /// promise was kept.
     Failover(FailoverArgs),
+    /// Measure Phalanx and etcd under the same slow syncs and round trips: the latency of a write, and the time
+    /// from the leader's kill to the next one. Prints a table in Markdown.
+    ///
+    /// Ends with 0 when Phalanx recovers in every trial, and its median is nowhere above etcd's.
+    BesideEtcd(beside_etcd::BesideEtcdArgs),
     /// Run all workloads in turn, under all faults that this machine can cause, until the time is over. From
     /// 45 minutes on, there must also have been enough strikes of each kind.
     Soak(SoakArgs),
@@ -220,6 +226,7 @@ pub fn main() -> ExitCode {
         Command::Run(args) => run::run(&args),
         Command::Check { history } => judge(&history),
         Command::Failover(args) => failover::failover(&args),
+        Command::BesideEtcd(args) => beside_etcd::beside_etcd(&args),
         Command::Standby(args) => standby::standby(args),
         Command::Soak(args) => soak::soak(&args),
         Command::Canaries { only, place } => canaries::canaries(&only, &place),

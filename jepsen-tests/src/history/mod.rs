@@ -110,6 +110,8 @@ pub enum Function {
     Rejoined,
     /// A node has dealt with an ailment (`:ok`) after `took_ms`, has not (`:fail`), or was not tested.
     Cure,
+    /// A slow cluster has served a demand (`:ok`) after `took_ms`, or has not.
+    Demand,
     /// `phalanx check` ran from `asked_ns` on, and ended with `status`.
     Health,
     /// A process ended by itself; `planned`: a fault explains it.
@@ -119,7 +121,7 @@ pub enum Function {
 }
 
 impl Function {
-    const ALL: [(Self, &'static str); 38] = [
+    const ALL: [(Self, &'static str); 39] = [
         (Self::Enqueue, "enqueue"),
         (Self::Dequeue, "dequeue"),
         (Self::Ack, "ack"),
@@ -155,6 +157,7 @@ impl Function {
         (Self::Promotion, "promotion"),
         (Self::Rejoined, "rejoined"),
         (Self::Cure, "cure"),
+        (Self::Demand, "demand"),
         (Self::Health, "health"),
         (Self::Exit, "exit"),
         (Self::Panic, "panic"),
@@ -283,6 +286,10 @@ facts! {
     digest = "digest",
     /// How long it took, ms.
     took_ms = "took-ms",
+    /// The longest time that a disk needs to make a commit durable, ms.
+    sync_ms = "sync-ms",
+    /// The slowest round trip between two nodes, ms.
+    round_trip_ms = "round-trip-ms",
     /// 1: the fault struck a leader.
     leader = "leader-hit",
     /// 1: a majority stays connected and running under the fault.

@@ -3,17 +3,16 @@
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use rand::SeedableRng as _;
 use rand::rngs::SmallRng;
 
-use super::Machines;
 use super::fuse::Disk;
+use super::{DiskSpeed, Machines, PageCache};
 use crate::nemesis::Fault;
 
-/// Duration of a sync on a slow disk.
-const SLOW: Duration = Duration::from_millis(150);
+/// The disk of the fault `slow-disk`.
+const SLOW: DiskSpeed = DiskSpeed { sync_ms: 150, jitter_ms: 0, bytes_per_second: None };
 
 /// The library that gives a process another wall clock. The monotonic clock stays as it is.
 pub const FAKE_TIME: [&str; 3] = [
@@ -53,10 +52,10 @@ impl ControlledMachines {
     ///
     /// # Errors
     /// When the kernel refuses.
-    pub fn mount(&mut self, directories: &[PathBuf]) -> io::Result<()> {
+    pub fn mount(&mut self, directories: &[PathBuf], cache: PageCache) -> io::Result<()> {
         for directory in directories {
             fs::create_dir_all(directory)?;
-            self.disks.push(Disk::mount(directory)?);
+            self.disks.push(Disk::mount(directory, cache)?);
         }
         Ok(())
     }
@@ -113,6 +112,11 @@ impl Machines for ControlledMachines {
         Ok(())
     }
 
+    fn slow_down(&self, node: u64, speed: DiskSpeed) -> io::Result<()> {
+        self.disk(node)?.slow_down(speed);
+        Ok(())
+    }
+
     fn set_clock(&self, node: u64, seconds: i64) -> io::Result<()> {
         let clock = self.clocks.get(node as usize - 1);
         set(clock.ok_or_else(|| io::Error::other("this clock is not ours"))?, seconds)
@@ -124,7 +128,7 @@ impl Machines for ControlledMachines {
             let mut tree = disk.tree.lock();
             tree.free_bytes = None;
             tree.next_sync_fails = false;
-            disk.slow_down(Duration::ZERO);
+            disk.slow_down(DiskSpeed::default());
         }
         self.clocks.iter().try_for_each(|clock| set(clock, 0))
     }

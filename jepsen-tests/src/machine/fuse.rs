@@ -1,13 +1,10 @@
 //! [`FileTree`] as a mounted file system.
-//!
-//! The kernel caches nothing of it, so after a power cut programs see at once what survived.
 
 use std::ffi::OsStr;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use fuser::{
     BackgroundSession, BsdFileFlags, Config, Errno, FileAttr, FileHandle, FileType, Filesystem, FopenFlags,
@@ -18,6 +15,7 @@ use fuser::{
 use parking_lot::Mutex;
 use rustix::fs::FallocateFlags;
 
+use super::pace::{DiskSpeed, Pace};
 use super::tree::{FileTree, ROOT, Refusal};
 
 /// How long the kernel may cache names and attributes.
@@ -27,11 +25,20 @@ const BLOCK_BYTES: u32 = 4_096;
 /// Size of the disk, in blocks: 4 GiB.
 const BLOCKS: u64 = 1 << 20;
 
+/// Whether the kernel keeps the bytes of files.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PageCache {
+    /// After a power cut, programs see at once what survived.
+    Off,
+    /// For programs that map files into memory. Such a disk cannot lose power.
+    WriteThrough,
+}
+
 /// A mounted disk. Dropping it unmounts it.
 pub struct Disk {
     /// The files on it.
     pub tree: Arc<Mutex<FileTree>>,
-    sync_delay_ms: Arc<AtomicU64>,
+    pace: Arc<Pace>,
     hang: Arc<Hang>,
     _session: BackgroundSession,
 }
@@ -60,21 +67,24 @@ impl Disk {
     ///
     /// # Errors
     /// When the kernel refuses.
-    pub fn mount(directory: &Path) -> io::Result<Self> {
+    pub fn mount(directory: &Path, cache: PageCache) -> io::Result<Self> {
         let tree = Arc::new(Mutex::new(FileTree::default()));
-        let sync_delay_ms = Arc::new(AtomicU64::new(0));
+        let pace = Arc::new(Pace::default());
         let hang = Arc::new(Hang::default());
         let mut config = Config::default();
         config.mount_options = vec![MountOption::FSName("phalanx-jepsen".to_owned())];
-        let mounted =
-            Mounted { tree: tree.clone(), sync_delay_ms: sync_delay_ms.clone(), hang: hang.clone() };
+        let open_flags = match cache {
+            PageCache::Off => FopenFlags::FOPEN_DIRECT_IO,
+            PageCache::WriteThrough => FopenFlags::empty(),
+        };
+        let mounted = Mounted { tree: tree.clone(), pace: pace.clone(), hang: hang.clone(), open_flags };
         let session = fuser::spawn_mount(mounted, directory, &config)?;
-        Ok(Self { tree, sync_delay_ms, hang, _session: session })
+        Ok(Self { tree, pace, hang, _session: session })
     }
 
-    /// From now on each sync takes this long.
-    pub fn slow_down(&self, delay: Duration) {
-        self.sync_delay_ms.store(delay.as_millis() as u64, Ordering::Relaxed);
+    /// Sets the speed of the writes and syncs that begin from now on.
+    pub fn slow_down(&self, speed: DiskSpeed) {
+        self.pace.set(speed);
     }
 
     /// From now on no write or sync ends.
@@ -99,7 +109,8 @@ impl Drop for Disk {
 struct Mounted {
     hang: Arc<Hang>,
     tree: Arc<Mutex<FileTree>>,
-    sync_delay_ms: Arc<AtomicU64>,
+    pace: Arc<Pace>,
+    open_flags: FopenFlags,
 }
 
 fn errno(refusal: Refusal) -> Errno {
@@ -150,13 +161,22 @@ macro_rules! answer {
 }
 
 impl Mounted {
-    fn sync(&self, id: u64, reply: ReplyEmpty) {
-        let delay_ms = self.sync_delay_ms.load(Ordering::Relaxed);
-        if delay_ms > 0 {
-            std::thread::sleep(Duration::from_millis(delay_ms));
+    /// Carries a write or sync out after a delay, in which the disk serves other requests.
+    fn run_after(&self, delay: Duration, operation: impl FnOnce() + Send + 'static) {
+        if delay.is_zero() {
+            return self.hang.run_or_hold(operation);
         }
+        let hang = self.hang.clone();
+        // The caller waits for the answer, so there is at most one such thread for each thread of the node.
+        std::thread::spawn(move || {
+            std::thread::sleep(delay);
+            hang.run_or_hold(operation);
+        });
+    }
+
+    fn sync(&self, id: u64, reply: ReplyEmpty) {
         let tree = self.tree.clone();
-        self.hang.run_or_hold(move || answer!(reply, tree.lock().sync(id), |()| reply.ok()));
+        self.run_after(self.pace.sync_delay(), move || answer!(reply, tree.lock().sync(id), |()| reply.ok()));
     }
 
     fn entry(&self, id: Result<u64, Refusal>, reply: ReplyEntry) {
@@ -235,7 +255,7 @@ impl Filesystem for Mounted {
 
     fn open(&self, _: &Request, ino: INodeNo, _flags: OpenFlags, reply: ReplyOpen) {
         self.tree.lock().opened(ino.0);
-        reply.opened(FileHandle(0), FopenFlags::FOPEN_DIRECT_IO);
+        reply.opened(FileHandle(0), self.open_flags);
     }
 
     fn create(
@@ -259,7 +279,7 @@ impl Filesystem for Mounted {
             &attributes,
             Generation(0),
             FileHandle(0),
-            FopenFlags::FOPEN_DIRECT_IO
+            self.open_flags
         ));
     }
 
@@ -291,7 +311,7 @@ impl Filesystem for Mounted {
         reply: ReplyWrite,
     ) {
         let (tree, data) = (self.tree.clone(), data.to_vec());
-        self.hang.run_or_hold(move || {
+        self.run_after(self.pace.write_delay(Instant::now(), data.len()), move || {
             let written = tree.lock().write(ino.0, offset, &data);
             answer!(reply, written, |()| reply.written(data.len() as u32));
         });

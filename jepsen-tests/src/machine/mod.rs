@@ -3,10 +3,13 @@
 mod controlled;
 pub(crate) mod directory;
 mod fuse;
+mod pace;
 mod rot;
 mod tree;
 
 pub use controlled::{ControlledMachines, fake_time};
+pub use fuse::PageCache;
+pub use pace::DiskSpeed;
 pub use rot::{FileKind, StoredFiles};
 
 use std::fs::{self, File};
@@ -33,6 +36,12 @@ pub trait Machines: Send {
     /// # Errors
     /// When these machines cannot do it.
     fn begin_disk_fault(&self, node: u64, fault: Fault) -> io::Result<()>;
+
+    /// Gives a disk this speed until it is healed.
+    ///
+    /// # Errors
+    /// When these machines cannot do it.
+    fn slow_down(&self, node: u64, speed: DiskSpeed) -> io::Result<()>;
 
     /// Sets a wall clock ahead of the truth.
     ///

@@ -3,10 +3,12 @@
 mod ailment;
 mod plan;
 mod shards;
+mod steady;
 mod strike;
 
 pub use ailment::{DESCRIPTORS_MAX, SLOW_COPY_LOG_BYTES};
 pub use plan::{Plan, Strike};
+pub use steady::Slowness;
 pub use strike::Nemesis;
 
 /// What a fault needs to be possible.
@@ -99,11 +101,19 @@ pub enum Fault {
     SlowCopy,
     /// A majority is dead or frozen for half a minute.
     Outage,
+    /// The syncs of one node or of all stay slow, through an election and a quiet spell.
+    SteadyDisk,
+    /// The same for the round trips between nodes.
+    SteadyLink,
+    /// Both at once.
+    SteadyBoth,
+    /// One disk has little bandwidth, for longer than a node waits for a task that is stuck.
+    NarrowDisk,
 }
 
 impl Fault {
     /// Every fault, its name, what it needs.
-    pub const ALL: [(Self, &'static str, Needs); 36] = [
+    pub const ALL: [(Self, &'static str, Needs); 40] = [
         (Self::Kill, "kill", Needs::Nothing),
         (Self::KillMajority, "kill-majority", Needs::Nothing),
         (Self::KillAll, "kill-all", Needs::Nothing),
@@ -140,10 +150,14 @@ impl Fault {
         (Self::Descriptors, "descriptors", Needs::Nothing),
         (Self::SlowCopy, "slow-copy", Needs::Nothing),
         (Self::Outage, "outage", Needs::Nothing),
+        (Self::SteadyDisk, "steady-disk", Needs::Fuse),
+        (Self::SteadyLink, "steady-link", Needs::Nothing),
+        (Self::SteadyBoth, "steady-both", Needs::Fuse),
+        (Self::NarrowDisk, "narrow-disk", Needs::Fuse),
     ];
 
     /// Names for groups of faults.
-    pub const GROUPS: [(&'static str, &'static [&'static str]); 9] = [
+    pub const GROUPS: [(&'static str, &'static [&'static str]); 10] = [
         ("kills", &["kill", "kill-majority", "kill-all"]),
         ("pauses", &["pause", "pause-majority"]),
         ("partition", &["halves", "ring", "bridge", "one-way", "isolated-leader"]),
@@ -153,6 +167,7 @@ impl Fault {
         ("clock", &["skew", "strobe"]),
         ("membership", &["replace", "move", "restart"]),
         ("rot", &["rot-value", "rot-engine", "rot-log", "rot-identity"]),
+        ("steady", &["steady-disk", "steady-link", "steady-both"]),
     ];
 
     /// Its name on the command line.
@@ -204,7 +219,15 @@ impl Fault {
     /// Whether a node must deal with it while it runs. Such a fault strikes alone, and lasts until the node
     /// has done so.
     pub fn is_ailment(self) -> bool {
-        self.is_rot() || matches!(self, Self::HungDisk | Self::Descriptors | Self::SlowCopy | Self::Outage)
+        self.is_rot()
+            || self.is_steady()
+            || matches!(self, Self::HungDisk | Self::Descriptors | Self::SlowCopy | Self::Outage)
+    }
+
+    /// Whether it makes nodes slow for a long time. Other checkers and clients expect a fast cluster, so such
+    /// a fault strikes only where it is named.
+    pub fn is_steady(self) -> bool {
+        matches!(self, Self::SteadyDisk | Self::SteadyLink | Self::SteadyBoth | Self::NarrowDisk)
     }
 
     /// Whether it flips bits that a running node must repair.
@@ -217,6 +240,7 @@ impl Fault {
         match self {
             Self::RotValue | Self::RotLog | Self::RotRestart => &["backlog", "archive"],
             Self::SlowCopy => &["archive"],
+            _ if self.is_steady() => &["steady"],
             _ => &[],
         }
     }

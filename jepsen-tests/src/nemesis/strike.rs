@@ -60,8 +60,12 @@ pub struct Nemesis {
 
 impl Nemesis {
     pub(super) async fn leader(&self) -> Option<u64> {
+        self.leader_of(&self.queue).await
+    }
+
+    pub(super) async fn leader_of(&self, queue: &str) -> Option<u64> {
         let admin = self.client.admin();
-        let topology = tokio::time::timeout(ASK_DEADLINE, admin.topology(&self.queue)).await;
+        let topology = tokio::time::timeout(ASK_DEADLINE, admin.topology(queue)).await;
         topology.ok()?.ok()?.leader_node
     }
 
@@ -141,15 +145,21 @@ impl Nemesis {
                 self.cluster.network().cut(&links).await
             }
             Fault::Slow => {
-                let bad =
-                    LinkFaults { delay_ms: random.random_range(20..150), jitter_ms: 20, loss_percent: 0 };
+                let bad = LinkFaults {
+                    delay_ms: random.random_range(20..150),
+                    jitter_ms: 20,
+                    ..LinkFaults::default()
+                };
                 self.cluster.network().worsen(victims[0], bad).await
             }
             Fault::Lossy => {
                 let loss_percent = random.random_range(2..25);
                 self.cluster
                     .network()
-                    .worsen(victims[0], LinkFaults { delay_ms: 1, jitter_ms: 10, loss_percent })
+                    .worsen(
+                        victims[0],
+                        LinkFaults { delay_ms: 1, jitter_ms: 10, loss_percent, keeps_order: false },
+                    )
                     .await
             }
             Fault::PowerCut | Fault::PowerCutMajority | Fault::PowerCutAll => {

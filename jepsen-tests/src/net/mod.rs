@@ -49,14 +49,16 @@ pub enum LinkEnd {
 }
 
 /// What a bad link does to packets, each way.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LinkFaults {
     /// Every packet is this late, ms.
     pub delay_ms: u64,
-    /// And up to this much more, so that packets overtake each other.
+    /// And up to this much more.
     pub jitter_ms: u64,
     /// Percentage of packets that are lost.
     pub loss_percent: u32,
+    /// Whether a packet waits for the earlier ones, as on a long but sound link, or overtakes them.
+    pub keeps_order: bool,
 }
 
 /// The network of a cluster.

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use super::Settings;
 use crate::check::parts::PARTS;
 use crate::cluster::{Cluster, ClusterConfig, Node};
-use crate::machine::{ControlledMachines, Machines};
+use crate::machine::{ControlledMachines, Machines, PageCache};
 use crate::nemesis::{DESCRIPTORS_MAX, Fault, Needs, SLOW_COPY_LOG_BYTES};
 use crate::net::{self, Namespaces, Network, Proxies};
 use crate::workload::gateways;
@@ -48,7 +48,9 @@ pub async fn build(settings: &Settings) -> Result<(Cluster, Box<dyn Machines>), 
         (1..=settings.nodes).map(|id| dir.join(format!("node-{id}/data"))).collect();
     let mut machines = ControlledMachines::default();
     if needs(Needs::Fuse) {
-        machines.mount(&data_dirs).map_err(|error| format!("a disk cannot be mounted: {error}"))?;
+        machines
+            .mount(&data_dirs, PageCache::Off)
+            .map_err(|error| format!("a disk cannot be mounted: {error}"))?;
     }
     let engine = if settings.seed.is_multiple_of(4) { "redb" } else { "sled" };
     let nodes = data_dirs.len();

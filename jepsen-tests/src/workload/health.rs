@@ -28,7 +28,7 @@ const CHECK_DEADLINE: Duration = Duration::from_secs(30);
 /// Starts the clients and the checks.
 pub(super) async fn start(clients: &mut Clients, client: &Client) -> Result<(), String> {
     let nodes = clients.shared.addresses.len() as u64;
-    for queue in &create_on_each_shard(client).await? {
+    for queue in &create_on_each_shard(client, "probe", 8).await? {
         clients.declare(queue, PROBE_CLASS);
         // A queue counts as not served only if no way leads to it: not through any one node, and not for a
         // patient client that knows them all.
@@ -41,11 +41,16 @@ pub(super) async fn start(clients: &mut Clients, client: &Client) -> Result<(), 
     clients.add("", check_repeatedly)
 }
 
-async fn create_on_each_shard(client: &Client) -> Result<Vec<String>, String> {
+/// Creates queues until each shard has one, and returns one of each shard.
+pub(super) async fn create_on_each_shard(
+    client: &Client,
+    prefix: &str,
+    lease_s: u64,
+) -> Result<Vec<String>, String> {
     let mut by_shard = BTreeMap::new();
     for number in 1..=QUEUES_MAX {
-        let queue = format!("probe-{number}");
-        let made = client.admin().create_queue(&queue, lease(8)).await;
+        let queue = format!("{prefix}-{number}");
+        let made = client.admin().create_queue(&queue, lease(lease_s)).await;
         let shard = made.map_err(|error| format!("queue {queue}: {error}"))?.shard;
         by_shard.entry(shard).or_insert(queue);
         if by_shard.len() as u64 == SHARDS {

@@ -38,7 +38,7 @@ use client::{AbandonedAttempts, RecordedCalls};
 use queues::{DELIVERIES_MAX, lease};
 
 /// Every workload, and its description.
-pub const ALL: [(&str, &str); 39] = [
+pub const ALL: [(&str, &str); 40] = [
     ("queue", "producers, pipelined and by call; consumers that sometimes nack"),
     ("fifo", "one message at a time, by calls, with receives of an empty queue"),
     ("groups", "ordering groups and a strict queue, with consumers that nack"),
@@ -74,6 +74,7 @@ pub const ALL: [(&str, &str); 39] = [
     ("forwarding", "queues that forward to a queue on another shard, with and without a consumer there"),
     ("selectors", "consumers with disjoint selectors, and messages that nobody selects"),
     ("health", "`phalanx check` every second, and sends to each shard through each node"),
+    ("steady", "a queue on each shard, which only the faults of steady slowness use"),
     ("backups", "beside other workloads: a backup every 3 s, of which the last six are restored and judged"),
     ("standby", "beside other workloads: a standby node that is cut off under load, promoted and judged"),
     ("cold-copy", "a standby as above, but first the cluster goes back to a copy of its disks behind it"),
@@ -88,6 +89,8 @@ pub const ALL: [(&str, &str); 39] = [
 
 /// Most queues that are created for a binding, until one is on another shard than its topic.
 const BOUND_MAX: usize = 8;
+/// A lease that outlasts a receive and an ack on the slowest cluster, s.
+const STEADY_LEASE_S: u64 = 30;
 
 /// What all clients of a run share.
 #[derive(Clone)]
@@ -275,6 +278,12 @@ impl Clients {
         Ok(grave)
     }
 
+    async fn create_steady_queues(&self, client: &Client) -> Result<(), String> {
+        let made = health::create_on_each_shard(client, queues::STEADY_PREFIX, STEADY_LEASE_S).await?;
+        made.iter().for_each(|queue| self.declare(queue, "plain"));
+        Ok(())
+    }
+
     /// Creates the queues of a workload, and starts its clients.
     ///
     /// # Errors
@@ -333,6 +342,7 @@ impl Clients {
             "forwarding" => forwarding::start(self, client).await,
             "selectors" => selectors::start(self),
             "health" => health::start(self, client).await,
+            "steady" => self.create_steady_queues(client).await,
             "backups" => self.add("", backups::run),
             // The run has the node. Nobody consumes from this queue, so no ack excuses a missing message.
             "standby" => self.add("standby", health::probe),

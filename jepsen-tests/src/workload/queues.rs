@@ -18,6 +18,8 @@ pub const SCHEDULED: [&str; 3] = ["schedules-1", "schedules-2", "schedules-3"];
 pub const CROWDED: [&str; 4] = ["crowded-1", "crowded-2", "crowded-3", "crowded-4"];
 /// The queue that has had another history. It has no consumer, so the standby must have all its messages.
 pub const COLD_COPY: &str = "cold-copy";
+/// What the names of the workload `steady` begin with.
+pub const STEADY_PREFIX: &str = "steady";
 /// Header with the tenant of a message.
 pub const TENANT: &str = "tenant";
 /// More deliveries of one message than any run has.

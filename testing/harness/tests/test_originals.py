@@ -57,6 +57,18 @@ def test_rabbitmq_speaks_amqp(tmp_path):
         assert amqp_header_of(ports[0]) == AMQP_1_0_SASL
 
 
+def test_etcd_stores_a_key(tmp_path):
+    port, peer_port = free_ports(2)
+    programs = install.original("etcd") / "bin"
+    url = f"http://127.0.0.1:{port}"
+    peer_url = f"http://127.0.0.1:{peer_port}"
+    options = [f"--listen-client-urls={url}", f"--advertise-client-urls={url}", f"--listen-peer-urls={peer_url}"]
+    with Program("etcd", [programs / "etcd", *options], tmp_path):
+        connect(port).close()
+        command = [programs / "etcdctl", f"--endpoints={url}", f"--command-timeout={TIMEOUT_S}s", "put", "k", "v"]
+        assert subprocess.check_output(command, text=True) == "OK\n"
+
+
 def test_artemis_speaks_amqp(tmp_path):
     (port,) = free_ports(1)
     (tmp_path / "Broker.java").write_text(ARTEMIS)

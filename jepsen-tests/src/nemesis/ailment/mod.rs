@@ -52,7 +52,10 @@ impl Nemesis {
         let (nodes, leader) = self.leader_or_follower_first(is_first_of_two, random).await;
         let victims = &nodes[..if fault == Fault::Outage { nodes.len() / 2 + 1 } else { 1 }];
         let victim = victims[0];
-        self.note_fault(fault, victims, leader);
+        // Slowness draws its victims, and notes them itself.
+        if !fault.is_steady() {
+            self.note_fault(fault, victims, leader);
+        }
         match fault {
             Fault::RotValue => self.rot(victim, FileKind::Values, random).await?,
             Fault::RotEngine => self.rot(victim, FileKind::Engine, random).await?,
@@ -63,6 +66,7 @@ impl Nemesis {
             Fault::Descriptors => self.use_up_descriptors(victim).await?,
             Fault::SlowCopy => return self.replace_under_load(victim).await,
             Fault::Outage => self.stop_majority(victims, is_first_of_two).await?,
+            steady if steady.is_steady() => self.slow_down(steady, victim, leader, random).await?,
             other => return Err(io::Error::other(format!("{} is no ailment", other.name()))),
         }
         // Healing would start a node that has ended, and nobody would know.

@@ -35,7 +35,8 @@ pub fn needed_by(workloads: &str) -> Vec<Gateway> {
     Gateway::ALL.into_iter().filter(is_needed).collect()
 }
 
-fn source(path: &str) -> PathBuf {
+/// A file of this checkout, by its path from the folder of this package.
+pub(crate) fn source(path: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join(path)
 }
 
