@@ -23,10 +23,9 @@ use crate::routing::node_state::NodeState;
 use crate::routing::standbys;
 use crate::routing::succession::{Predecessor, REPLACED_FILE, note_replacement, replacement_notice};
 
-/// Timeout of a request to a node of the other region. It can delay startup by this much.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
-/// Timeout for reading the promotion decision, which may be large.
-const PROMOTION_DEADLINE: Duration = Duration::from_secs(10);
+/// Timeout of a request to a node of the other region, which may be distant or busy. A dead node does not
+/// delay startup by this much, because its connection fails within seconds.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long this node tries to notify the other nodes of its replaced cluster before it stops.
 const NOTIFY_PEERS_TIMEOUT: Duration = Duration::from_millis(200);
 /// Interval between calls to the same address.
@@ -111,7 +110,7 @@ impl Fencing {
 async fn ask_successor(state: &NodeState, mut client: RegionClient) -> Option<String> {
     let survey = tokio::time::timeout(REQUEST_TIMEOUT, client.survey(SurveyRequest::default())).await;
     survey.ok()?.ok().filter(|survey| survey.get_ref().is_member)?;
-    let decision = tokio::time::timeout(PROMOTION_DEADLINE, client.read_promotion(ReadPromotionRequest {}));
+    let decision = tokio::time::timeout(REQUEST_TIMEOUT, client.read_promotion(ReadPromotionRequest {}));
     let report = v1::PromoteResponse::decode(decision.await.ok()?.ok()?.into_inner().report).ok()?;
     let successor = read_id(&report.cluster_id)?.to_string();
     (report.former_cluster_id == id_bytes(state.cluster())).then_some(successor)

@@ -1,13 +1,17 @@
 //! A standby region over real gRPC: who may promote it and when, and what both regions report. Faults are
 //! tested in the simulation.
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use phalanx_client::{
     Access, AccessAction, AccessRule, Client, Error, PromoteMode, Promotion, QueueSettings,
 };
+use phalanx_proto::channel::Channel;
+use phalanx_raft::{ConnectionPurpose, Dialer};
 use phalanx_server::{RunningNode, StartError};
 use tokio::task::JoinHandle;
+use tower::ServiceExt as _;
 
 use crate::access::{PASSWORD, user, with_access_rules};
 use crate::support::{TestCluster, eventually, http_get};
@@ -185,6 +189,36 @@ async fn a_replaced_region_starts_again_only_after_its_marker_file_is_deleted() 
     // No process ends in a test, so the tasks of the first failed start release the log a moment later.
     let node = eventually("it starts", async || regions.first.start(1).await.ok()).await;
     regions.first.keep(1, node);
+    regions.stop().await;
+}
+
+/// Delays each call, as a distant or overloaded node does.
+struct SlowDialer(Arc<dyn Dialer>);
+
+impl Dialer for SlowDialer {
+    fn channel(&self, address: &str, purpose: ConnectionPurpose) -> Channel {
+        let channel = self.0.channel(address, purpose);
+        Channel::over(tower::service_fn(move |request: http::Request<tonic::body::Body>| {
+            let channel = channel.clone();
+            async move {
+                tokio::time::sleep(Duration::from_millis(1_500)).await;
+                channel.oneshot(request).await
+            }
+        }))
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_replaced_region_does_not_start_although_its_successor_is_slow_to_respond() {
+    let mut regions = Regions::start().await;
+    let operator = anonymous_client(&regions.standby);
+    regions.fail_over(&operator).await;
+    regions.first.wrap_dialers(|dialer| Arc::new(SlowDialer(dialer)));
+    // On another port, the successor's own calls do not reach it.
+    let peer = &mut regions.first.config_mut(1).peer;
+    peer.advertise = std::mem::replace(&mut peer.listen, "127.0.0.1:0".to_owned());
+    let refusal = regions.first.start(1).await.err().expect("it must not serve");
+    assert!(refusal.to_string().contains("was replaced"), "{refusal}");
     regions.stop().await;
 }
 
