@@ -26,6 +26,10 @@ SEND_DEADLINE_S = 30.0
 SETTLE_DEADLINE_S = 30.0
 #: How long to wait for a node's response before failing over to another node, in seconds.
 STALL_TIMEOUT_S = 3.0
+#: After a stall, the timeout of streams doubles, up to this multiple of the configured one.
+STALL_FACTOR_MAX = 4
+#: How long after a stall new streams get the longer timeout, in seconds.
+STALL_REMEMBERED_S = 60.0
 #: How long to wait for a leader's response before asking other nodes who the leader is, in seconds. Also the
 #: interval between these probes.
 DOUBT_AFTER_S = 0.3

@@ -86,6 +86,9 @@ class Core:
         # An attempt may take longer than a stream may stall, because the node itself may be waiting for an
         # election.
         attempt_max = self.settings.stall_timeout * 2 + extra
+        # A call that cannot be retried gains nothing by giving up before its deadline.
+        if idempotency is Idempotency.NOT_IDEMPOTENT:
+            attempt_max = end - time.monotonic()
         backoff = Backoff()
         outcome_unknown = False
         refusal: Optional[errors.Error] = None
@@ -93,7 +96,8 @@ class Core:
             if self.router.closed:
                 raise _final_error(idempotency, outcome_unknown, errors.Closed("the client was closed"))
             target = only_target or await self._find(queue)
-            timeout = min(end - time.monotonic(), attempt_max)
+            begin = time.monotonic()
+            timeout = min(end - begin, attempt_max)
             attempt = self._attempt(target, method, request() if callable(request) else request, timeout)
             # Long polls are expected to be silent, so they do not trigger a leader probe.
             if queue is not None and only_target is None and not extra and self.router.is_known_leader(queue, target):
@@ -104,6 +108,10 @@ class Core:
                 self.router.record_success(target)
                 return outcome
             self.update_router(queue, target, outcome)
+            # On a slow cluster, a retry takes as long as this attempt would have. The node may have given up a
+            # little before the client.
+            if outcome.error_class is ErrorClass.OUTCOME_UNKNOWN and time.monotonic() - begin >= attempt_max * 0.75:
+                attempt_max *= 2
             outcome_unknown = outcome_unknown or outcome.error_class is ErrorClass.OUTCOME_UNKNOWN
             if outcome.error_class is ErrorClass.OUTCOME_UNKNOWN and on_outcome_unknown is not None:
                 on_outcome_unknown()

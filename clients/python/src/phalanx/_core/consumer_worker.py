@@ -162,7 +162,7 @@ class ConsumerWorker:
         self.in_flight.close()
         self._work.notify_waiters()
         if self._tasks:
-            _, late = await asyncio.wait(self._tasks[:1], timeout=limits.CLOSE_DEADLINE_S)
+            _, late = await asyncio.wait(self._tasks[:1], timeout=self._core.router.patience.close_timeout())
             await self.abort()
             if late:
                 raise errors.OutcomeUnknown("closing the consumer timed out")
@@ -263,12 +263,13 @@ class ConsumerWorker:
 
         Returns `None` if the application closed the consumer and no settle is pending.
         """
-        limit = self._core.settings.stall_timeout
+        patience = self._core.router.patience
+        limit = patience.stall_timeout()
         stall = Stall(limit)
 
         async def watch() -> Failure:
             await stall.elapsed()
-            return status.stalled(stream.target.address, limit)
+            return patience.stream_stalled(stream.target.address, limit)
 
         close_sent = asyncio.Event()
         self._is_attached = True

@@ -120,14 +120,15 @@ class CreditWorker:
         return frame or status.stream_ended(stream.target.address)
 
     async def _write(self, stream: _Stream) -> Optional[Failure]:
-        limit = self.core.settings.stall_timeout
+        patience = self.core.router.patience
+        limit = patience.stall_timeout()
         while True:
             frame = self._next_frame()
             if frame.ListFields():
                 if not await stream.write(frame):
                     return None
             elif not await self.changed.wait(limit if self._awaits_drained else None):
-                return status.stalled(stream.target.address, limit)
+                return patience.stream_stalled(stream.target.address, limit)
 
     def _next_frame(self) -> pb.ConsumeRequest:
         frame = pb.ConsumeRequest()

@@ -48,12 +48,12 @@ async def send(core: Core, queue: QueueKey, producer_id: bytes, batch: pb.Produc
 
 async def _attempt(core: Core, queue: QueueKey, stream: _Stream, batch: pb.ProducerBatch) -> Union[List[Sent], Failure]:
     address = stream.target.address
-    limit = core.settings.stall_timeout
+    limit = core.router.patience.stall_timeout()
     try:
         await stream.write(pb.SendStreamRequest(batches=[batch]))
         frame = await asyncio.wait_for(stream.read(), limit)
     except asyncio.TimeoutError:
-        frame = status.stalled(address, limit)
+        frame = core.router.patience.stream_stalled(address, limit)
     finally:
         stream.end()
     if isinstance(frame, Failure):

@@ -197,12 +197,13 @@ class ProducerWorker:
 
         Returns `None` if the producer is closed and no batch is pending.
         """
-        limit = self._core.settings.stall_timeout
+        patience = self._core.router.patience
+        limit = patience.stall_timeout()
         stall = Stall(limit)
 
         async def watch() -> StreamEnd:
             await stall.elapsed()
-            return StreamEnd(status.stalled(stream.target.address, limit))
+            return StreamEnd(patience.stream_stalled(stream.target.address, limit))
 
         try:
             end = await first_of(self._read(stream, stall), self._write(stream, stall), watch())

@@ -18,6 +18,7 @@ import grpc.aio
 from phalanx import errors, limits
 from phalanx._core import rpc, status
 from phalanx._core.connections import NotConnected, TooManyCalls
+from phalanx._core.patience import Patience
 from phalanx._core.replaced_clusters import ReplacedClusters
 from phalanx._core.rpc import Login, Settings, Target
 from phalanx.v1 import admin_pb2 as admin
@@ -77,6 +78,7 @@ class Router:
 
     def __init__(self, addresses: Sequence[str], settings: Settings) -> None:
         self._settings = settings
+        self.patience = Patience(settings.stall_timeout)
         #: The configured nodes come first.
         self._nodes: List[_Node] = []
         #: The index of the node to ask next for a leader.

@@ -81,7 +81,7 @@ async def connect(
     Reports success or failure to the router.
     """
     target = await core.router.target(queue, core.login)
-    limit = core.settings.stall_timeout
+    limit = core.router.patience.stall_timeout()
     stream: Optional[OpenStream[Request, Response]] = None
     try:
         stream = OpenStream(target, await target.stream(method, core.login))
@@ -91,7 +91,7 @@ async def connect(
     except TooManyCalls:
         failure = status.too_many_calls(target.address)
     except asyncio.TimeoutError:
-        failure = status.stalled(target.address, limit)
+        failure = core.router.patience.stream_stalled(target.address, limit)
     except BaseException:
         if stream is not None:
             stream.end()

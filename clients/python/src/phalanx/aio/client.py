@@ -61,7 +61,7 @@ class Client(HoldCalls):
     :param request_deadline: timeout for one call, retries included, in seconds.
     :param connect_timeout: timeout for setting up one connection, in seconds.
     :param stall_timeout: how long to wait for a node's response before failing over to another node, in
-        seconds.
+        seconds. So that a slow cluster is still served, the next attempt gets twice the time.
     :param go_to_leader: whether to connect to leaders directly. With `False` the client uses only the given
         addresses, and those nodes forward its calls. Use this behind a load balancer.
     :param credentials: TLS credentials from ``grpc.ssl_channel_credentials``.
