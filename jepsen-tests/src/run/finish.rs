@@ -5,17 +5,16 @@ use std::time::{Duration, Instant};
 
 use phalanx_client::{Books, Client, Error, Peek, QueueInfo, Receiver};
 
+use super::drain_progress::{DRAIN_DEADLINE, DrainProgress};
 use crate::check::at_most_once::AUTO_ACK_CLASSES;
 use crate::check::source_of;
 use crate::cluster::{Node, START_DEADLINE};
 use crate::history::{Facts, Function, Index, Kind, Recorder};
 use crate::nemesis::Nemesis;
 use crate::survey;
-use crate::workload::client::{AbandonedAttempts, LONGEST_DEADLINE, RecordedCalls, connect};
+use crate::workload::client::{AbandonedAttempts, LONGEST_DEADLINE, RecordedCalls, connect, value_of};
 
-/// Every queue must be empty this long after all clients have stopped: the longest lease, and some more.
-const DRAIN_DEADLINE: Duration = Duration::from_secs(45);
-/// All replicas must be level this long after that.
+/// All replicas must be level this long after the queues are empty.
 const LEVEL_DEADLINE: Duration = Duration::from_secs(45);
 /// Wait of one receive while a queue is emptied.
 const DRAIN_WAIT: Duration = Duration::from_millis(400);
@@ -49,8 +48,12 @@ pub async fn wait_for_leaders(nemesis: &mut Nemesis, client: &Client) {
         if class == "lives" {
             continue;
         }
-        if let Err(error) = client.admin().queue_info(&queue).await {
-            failed = Some(format!("{queue}: {error}"));
+        while let Err(error) = client.admin().queue_info(&queue).await {
+            if !error.is_retryable() || begin.elapsed() > START_DEADLINE {
+                failed = Some(format!("{queue}: {error}"));
+                break;
+            }
+            tokio::time::sleep(DRAIN_WAIT).await;
         }
     }
     let (kind, facts) = outcome(begin, failed);
@@ -98,7 +101,7 @@ async fn drain(nemesis: &mut Nemesis) {
                 abandoned: AbandonedAttempts::default(),
             };
             let emptied = match connect(&addresses, LONGEST_DEADLINE, false) {
-                Ok(client) => drain_queue(&client, &calls, &class, begin).await,
+                Ok(client) => drain_queue(&client, &calls, &class).await,
                 Err(error) => Err(NotEmpty::Remaining(error.to_string())),
             };
             let (kind, facts) = match emptied {
@@ -194,30 +197,30 @@ async fn take_deferred(client: &Client, calls: &RecordedCalls, receiver: &Receiv
     }
 }
 
-async fn drain_queue(
-    client: &Client,
-    calls: &RecordedCalls,
-    class: &str,
-    begin: Instant,
-) -> Result<QueueInfo, NotEmpty> {
+async fn drain_queue(client: &Client, calls: &RecordedCalls, class: &str) -> Result<QueueInfo, NotEmpty> {
     let receiver = client.receiver(&calls.queue);
     let receiver = if AUTO_ACK_CLASSES.contains(&class) { receiver.auto_ack() } else { receiver };
     let put_off = |info: &QueueInfo| if class == "deferred" { info.parked } else { 0 };
+    let mut progress = DrainProgress::new(calls.recorder.counts().0);
+    let mut last_look = Instant::now();
     loop {
         // Checked before the queue: what arrives in between is then found in it.
         let nothing_waits = has_all_arrived(client, &calls.queue, class).await;
+        let mut value = None;
         let left = match calls.receive(&receiver, DRAIN_WAIT).await {
             Ok(Some(delivery)) => {
+                value = Some(value_of(&delivery));
                 calls.ack(delivery).await;
                 None
             }
             _ => Some(client.admin().queue_info(&calls.queue).await),
         };
+        progress.record(value, std::mem::replace(&mut last_look, Instant::now()).elapsed());
         match left {
             Some(Ok(info)) if info.ready + info.leased + put_off(&info) == 0 && nothing_waits => {
                 return Ok(info);
             }
-            Some(Ok(info)) if begin.elapsed() > DRAIN_DEADLINE => {
+            Some(Ok(info)) if progress.is_overdue() => {
                 let (ready, leased, put_off) = (info.ready, info.leased, put_off(&info));
                 return Err(NotEmpty::Remaining(format!(
                     "{ready} ready, {leased} leased, {put_off} deferred"
@@ -226,11 +229,10 @@ async fn drain_queue(
             Some(Err(error @ Error::QueueNotFound { .. })) => {
                 return Err(NotEmpty::NoQueue(error.to_string()));
             }
-            Some(Err(error)) if begin.elapsed() > DRAIN_DEADLINE => {
+            Some(Err(error)) if progress.is_overdue() => {
                 return Err(NotEmpty::Remaining(error.to_string()));
             }
-            // While messages still come, there is more time: the deadline is for those that do not come.
-            _ if begin.elapsed() > 4 * DRAIN_DEADLINE => {
+            None if progress.is_overdue() => {
                 return Err(NotEmpty::Remaining("messages keep coming".to_owned()));
             }
             Some(Ok(info)) if put_off(&info) > 0 => take_deferred(client, calls, &receiver).await,

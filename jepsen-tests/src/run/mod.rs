@@ -2,6 +2,7 @@
 
 mod adoption;
 mod cold_copy;
+mod drain_progress;
 mod failover;
 mod finish;
 mod setup;
