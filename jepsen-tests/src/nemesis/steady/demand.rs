@@ -1,5 +1,5 @@
-//! What a slow cluster must do: each shard sends, delivers, acknowledges and answers a read, and the catalog
-//! takes a change.
+//! What a slow cluster must do: each shard sends, delivers and acknowledges, by calls and by streams, and
+//! answers a read. The catalog takes a change.
 
 use std::time::{Duration, Instant};
 
@@ -50,27 +50,56 @@ impl Demands {
         self.demand(format!("a send to {queue} {when}"), async || self.send(&calls).await).await
             && self.demand(format!("a read of {queue} {when}"), read).await
             && self.demand(format!("a delivery of {queue} {when}"), async || self.consume(&calls).await).await
+            && self.demand(format!("a producer of {queue} {when}"), async || self.produce(&calls).await).await
+            && self.use_consumer(&calls, when).await
     }
 
     async fn send(&self, calls: &RecordedCalls) -> Result<(), String> {
         let value = self.recorder.fresh_value();
-        match calls.send(&self.client, value.to_string().into(), value, Facts::default(), None).await {
-            Kind::Ok => Ok(()),
-            _ => Err("no confirmation".to_owned()),
-        }
+        let kind = calls.send(&self.client, value.to_string().into(), value, Facts::default(), None).await;
+        confirmed(kind, "send")
     }
 
     async fn consume(&self, calls: &RecordedCalls) -> Result<(), String> {
         let received = calls.receive(&self.client.receiver(&calls.queue), RECEIVE_WAIT).await;
         let Some(delivery) = received.map_err(|error| error.to_string())? else {
-            // An attempt that the client gave up may hold the lease of the only message.
-            self.send(calls).await?;
-            return Err("no message".to_owned());
+            return self.refill(calls).await;
         };
-        match calls.ack(delivery).await {
-            Kind::Ok => Ok(()),
-            _ => Err("no confirmation of the ack".to_owned()),
-        }
+        confirmed(calls.ack(delivery).await, "ack")
+    }
+
+    async fn produce(&self, calls: &RecordedCalls) -> Result<(), String> {
+        let producer = self.client.producer(&calls.queue).open().await.map_err(|error| error.to_string())?;
+        let value = self.recorder.fresh_value();
+        let enqueued = calls.enqueue(&producer, value.to_string().into(), value, Facts::default()).await;
+        confirmed(enqueued.map_err(|error| error.to_string())?.await, "send")
+    }
+
+    async fn use_consumer(&self, calls: &RecordedCalls, when: &str) -> bool {
+        let queue = &calls.queue;
+        let mut consumer = None;
+        let open = async || {
+            let opened = self.client.consumer(queue).window(1).open().await;
+            consumer = Some(opened.map_err(|error| error.to_string())?);
+            Ok(())
+        };
+        self.demand(format!("a consumer of {queue} {when}"), open).await;
+        let Some(mut consumer) = consumer else { return false };
+        let take = async || match tokio::time::timeout(RECEIVE_WAIT, calls.next(&mut consumer)).await {
+            Ok(delivery) => confirmed(calls.ack(delivery.ok_or("the consumer has ended")?).await, "ack"),
+            Err(_) => self.refill(calls).await,
+        };
+        let is_served = self.demand(format!("a stream's delivery of {queue} {when}"), take).await;
+        // The close returns the next delivery, whose lease would otherwise delay the end of the run. It is not
+        // demanded, because it gives up after a few seconds by design.
+        let _ = consumer.close().await;
+        is_served
+    }
+
+    /// Ends an attempt that got no message. An earlier one that the client gave up may hold the only one.
+    async fn refill(&self, calls: &RecordedCalls) -> Result<(), String> {
+        self.send(calls).await?;
+        Err("no message".to_owned())
     }
 
     async fn change(&self) -> Result<(), String> {
@@ -82,7 +111,7 @@ impl Demands {
     }
 
     /// Retries `attempt` until it succeeds or the deadline has passed. Returns whether it succeeded.
-    async fn demand(&self, what: String, attempt: impl AsyncFn() -> Result<(), String>) -> bool {
+    async fn demand(&self, what: String, mut attempt: impl AsyncFnMut() -> Result<(), String>) -> bool {
         let sync_ms = self.slowness.durable_ms();
         let round_trip_ms = self.slowness.round_trip_ms;
         let begin = Instant::now();
@@ -105,4 +134,8 @@ impl Demands {
         self.recorder.note(Function::Demand, if is_served { Kind::Ok } else { Kind::Fail }, facts);
         is_served
     }
+}
+
+fn confirmed(kind: Kind, what: &str) -> Result<(), String> {
+    if kind == Kind::Ok { Ok(()) } else { Err(format!("the {what} was not confirmed")) }
 }
