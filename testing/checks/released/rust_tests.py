@@ -1,7 +1,7 @@
 """Compiles a release's tests of the command line, so that they start another binary.
 
-The package loses its program and the dependencies that only the program needs, so no server is compiled.
-The tests keep the release's Rust client.
+The package loses its program and the dependencies that only the program needs, so no server is compiled
+unless the tests name it. The tests keep the release's Rust client.
 """
 
 from __future__ import annotations
@@ -20,8 +20,9 @@ from phalanx_harness import ROOT
 from tables import Correction, Part, extracted
 
 PACKAGE = "crates/cli"
-#: Cargo would compile these paths into the tests. They read them at run time instead.
-COMPILED_PATH = re.compile(r'env!\(("CARGO_BIN_EXE_phalanx"|"CARGO_MANIFEST_DIR")\)')
+#: Cargo would compile these paths into the tests. They read them at run time instead. A part of a constant stays,
+#: and points into the release's files in the cache.
+COMPILED_PATH = re.compile(r'(?<!concat!\()env!\(("CARGO_BIN_EXE_phalanx"|"CARGO_MANIFEST_DIR")\)')
 #: The tests take this for the version of the binary that they start, so it becomes today's.
 COMPILED_VERSION = 'env!("CARGO_PKG_VERSION")'
 #: This constant is all that the tests take from the gateways, which have many dependencies.
