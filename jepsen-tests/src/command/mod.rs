@@ -54,8 +54,8 @@ enum Command {
     /// Ends with 0 when 99 of 100 trials are within the bound (isolated: 2 s, killed: 0.5 s) and every
     /// promise was kept.
     Failover(FailoverArgs),
-    /// Measure Phalanx and etcd under the same slow syncs and round trips: the latency of a write, and the time
-    /// from the leader's kill to the next one. Prints a table in Markdown.
+    /// Measure Phalanx and etcd under the same slow syncs and round trips: the latency of a write, and the
+    /// time from the leader's kill to the next one. Prints a table in Markdown.
     ///
     /// Ends with 0 when Phalanx recovers in every trial, and its median is nowhere above etcd's.
     BesideEtcd(beside_etcd::BesideEtcdArgs),

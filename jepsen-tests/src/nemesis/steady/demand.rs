@@ -90,8 +90,8 @@ impl Demands {
             Err(_) => self.refill(calls).await,
         };
         let is_served = self.demand(format!("a stream's delivery of {queue} {when}"), take).await;
-        // The close returns the next delivery, whose lease would otherwise delay the end of the run. It is not
-        // demanded, because it gives up after a few seconds by design.
+        // The close returns the next delivery, whose lease would otherwise delay the end of the run. It is
+        // not demanded, because it gives up after a few seconds by design.
         let _ = consumer.close().await;
         is_served
     }

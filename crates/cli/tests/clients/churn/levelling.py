@@ -57,8 +57,9 @@ def growth(samples: Sequence[Usage]) -> list[str]:
     third = len(samples) // 3
     grown = []
     for name, noise, values in zip(Usage._fields, NOISE, zip(*samples)):
-        middle = statistics.median(values[-2 * third : -third])
-        last = statistics.median(values[-third:])
+        # Never the mean of two samples, since one may have caught the memory of a password hash.
+        middle = statistics.median_low(values[-2 * third : -third])
+        last = statistics.median_low(values[-third:])
         if last - middle > max(noise, middle * NOISE_SHARE):
-            grown.append(f"{name} grew from {middle:g} to {last:g}")
+            grown.append(f"{name} grew from {middle} to {last}")
     return grown

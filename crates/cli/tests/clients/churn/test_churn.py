@@ -28,6 +28,8 @@ USER_LIVES = 10
 LIMITS = f"producer_idle_seconds = {MEMORY_S}\ndeleted_books_seconds = {MEMORY_S}\n"
 KAFKA_TIMES = ["offsets_retention_ms", "transactional_id_expiration_ms", "retention_ms", "segment_ms"]
 KAFKA = "initial_rebalance_delay_ms = 0\n" + "".join(f"{key} = {1000 * MEMORY_S}\n" for key in KAFKA_TIMES)
+#: Hashing a password is expensive by design, so all protocols at once would be an overload and no churn.
+CREATING_USER = threading.Lock()
 
 
 class Churn:
@@ -61,7 +63,8 @@ class Churn:
                 stop.wait(PAUSE_S)
 
     def _live_as(self, user: str, stop: threading.Event) -> None:
-        credentials = self.named(user).create_user(self.nodes)
+        with CREATING_USER:
+            credentials = self.named(user).create_user(self.nodes)
         try:
             for number in range(USER_LIVES):
                 if stop.wait(PAUSE_S):
@@ -108,13 +111,14 @@ def test_nodes_level_off_while_everything_comes_and_goes(phalanx: Path) -> None:
         problems = [f"node {node}: {what}" for node in nodes.nodes for what in growth(samples[node])]
         problems += [f"{churn.title}: {len(churn.failures)} lives failed" for churn in churns if churn.failures]
         problems += [f"{churn.title}: too few lives" for churn in churns if churn.lived_count < MINUTES]
-        assert problems == []
+        assert not problems, "\n".join(problems)
 
 
-def test_a_steady_rise_is_growth_but_a_warm_up_and_a_sawtooth_are_not() -> None:
+def test_a_steady_rise_is_growth_but_a_warm_up_a_sawtooth_and_a_spike_are_not() -> None:
     def judged(memory_mib: list[int]) -> list[str]:
         return growth([Usage(memory, open_files=50, files=20, disk_mib=200) for memory in memory_mib])
 
-    assert judged([100 + minute // 3 for minute in range(120)]) == ["memory_mib grew from 119.5 to 133"]
+    assert judged([100 + minute // 3 for minute in range(120)]) == ["memory_mib grew from 119 to 133"]
     assert judged([min(50 + 5 * minute, 150) for minute in range(120)]) == []
     assert judged([100 + 10 * (minute % 5) for minute in range(120)]) == []
+    assert judged([100, 100, 100, 100, 120, 100]) == []
