@@ -10,7 +10,9 @@
 
 use super::{Catalog, Migration, PreviousShard, QueueEntry, QueueState, invalid};
 use crate::command::{MoveQueue, MoveStep, QueueKind, RaiseLevel, StepMove};
-use crate::feature_level::{KEY_RETENTION_LEVEL, LEVEL, LIVE_MOVES_LEVEL, MIGRATION_LEVEL};
+use crate::feature_level::{
+    KEY_RETENTION_LEVEL, LEVEL, LIVE_MOVES_LEVEL, MIGRATION_LEVEL, NAMED_TARGETS_LEVEL,
+};
 use crate::ids::{QueueUid, TimestampMs};
 use crate::limits::OUTBOX_PREFIX;
 use crate::reply::{Rejection, Reply};
@@ -50,9 +52,13 @@ impl Catalog {
             if self.level() == KEY_RETENTION_LEVEL {
                 self.keep_timestamp_limits();
             }
+            // A second upgrade of the gateways' objects would undo what their users have set since the first.
+            let has_older_objects = self.level() < NAMED_TARGETS_LEVEL;
             self.replace_header(&super::rows::HeaderRow { level: command.level, ..self.header() });
-            self.exempt_gateway_queues();
-            self.upgrade_gateway_objects(0);
+            if has_older_objects {
+                self.exempt_gateway_queues();
+                self.upgrade_gateway_objects(0);
+            }
         }
         Ok(Reply::Done)
     }

@@ -23,8 +23,8 @@ pub(super) const SQS_TENANT_HEADER: &str = "sqs-tenant";
 pub(super) const SQS_FIFO_SUFFIX: &str = ".fifo";
 
 impl Catalog {
-    /// Upgrades the gateways' objects with uids above `uids_above`. Call this when the level has risen, and
-    /// when a backup is restored.
+    /// Upgrades the gateways' objects with uids above `uids_above`. Call this when the level first reaches
+    /// theirs, and when a backup is restored.
     pub(super) fn upgrade_gateway_objects(&mut self, uids_above: QueueUid) {
         if self.level() < NAMED_TARGETS_LEVEL {
             return;

@@ -144,6 +144,16 @@ fn an_upgrade_gives_the_objects_of_gateways_their_settings_and_present_targets()
 }
 
 #[test]
+fn a_further_upgrade_leaves_what_users_have_set_since_the_first() {
+    let mut driver = started(1);
+    raise(&mut driver, 10);
+    row(driver.one(create("dead")));
+    create_marked(&mut driver, "sqs", to_dead(), ("sqs.attribute.RedrivePolicy", "{}"));
+    raise(&mut driver, LEVEL);
+    assert!(!settings_of(&driver, "sqs").targets_by_name);
+}
+
+#[test]
 fn an_upgrade_lets_no_subscription_of_pub_sub_expire_before_its_retention() {
     let whole = r#"{"messageRetentionDuration":"600s","topicMessageRetentionDuration":"900s"}"#;
     let fraction = r#"{"messageRetentionDuration":"600.250001s"}"#;
