@@ -11,7 +11,6 @@ use phalanx_state_machine::catalog::{Catalog, QueueEntry, QueueState};
 use phalanx_state_machine::command::{
     Annotations, Command, CommandKind, DeleteQueue, QueueKind, UpdateQueue,
 };
-use phalanx_state_machine::feature_level::LEVEL;
 use phalanx_state_machine::ids::QueueUid;
 use phalanx_state_machine::limits::OWN_DEAD_LETTER_SUFFIX;
 use phalanx_state_machine::reply::Reply;
@@ -59,7 +58,7 @@ impl<Q: UnaryMessage> AdminCall<'_, Q> {
         known: Option<v1::KnownSettings>,
         answer: fn(&QueueEntry) -> A,
     ) -> Result<Response<A>, Status> {
-        if *known_levels(known).start() == LEVEL {
+        if super::known_settings::knows_all_settings(known) {
             return self.change_catalog(convert::update_command(update, annotations.cloned()), answer).await;
         }
         if annotations.is_some() {

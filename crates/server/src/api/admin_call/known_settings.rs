@@ -4,6 +4,7 @@
 use std::ops::RangeInclusive;
 
 use phalanx_proto::v1::KnownSettings;
+use phalanx_state_machine::command::SETTING_RULES;
 use phalanx_state_machine::feature_level::LEVEL;
 use tonic::metadata::MetadataMap;
 
@@ -38,6 +39,12 @@ impl AdminApi {
         let released = RELEASED_AGENTS.into_iter().find(|(name, _)| agent.contains(*name));
         released.map_or(KnownSettings { level: 1, level_max: SILENT_LEVEL_MAX }, |(_, known)| known)
     }
+}
+
+/// Whether the sender knows every setting. Its level may be below the newest, since not each adds a setting.
+pub(super) fn knows_all_settings(known: Option<KnownSettings>) -> bool {
+    let level = *known_levels(known).start();
+    SETTING_RULES.iter().all(|rule| rule.level <= level)
 }
 
 /// The feature levels that the sender may have.
