@@ -310,7 +310,9 @@ pub fn from_rejection(rejection: &Rejection) -> Status {
         Rejection::ProducerFenced { .. } => new(Reason::ProducerFenced, text),
         Rejection::NotLatest { .. } => new(Reason::VersionMismatch, text),
         Rejection::HasSubscriptions => new(Reason::HasSubscriptions, text),
-        Rejection::DedupFull(_) => retry(Reason::DedupFull, text, RETRY_FULL),
+        Rejection::DedupFull(_) | Rejection::TooManyProducers(_) => {
+            retry(Reason::DedupFull, text, RETRY_FULL)
+        }
         Rejection::LeaseOver { token } => {
             let metadata = HashMap::from([("token".to_owned(), token.to_string())]);
             build(Reason::LeaseOver, text, None, metadata)

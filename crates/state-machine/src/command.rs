@@ -7,6 +7,7 @@
 mod access;
 mod catalog;
 mod consumers;
+mod forget;
 mod groups;
 mod headers;
 mod holds;
@@ -33,12 +34,13 @@ pub use consumers::{
     Attach, ConsumerProgress, Credit, Detach, LateAck, Receive, SetCredit, SetWindow, Settle, SettleAction,
     SettleItem, TokenRange,
 };
+pub use forget::Forget;
 pub use groups::{AckOrder, GroupMode};
 pub use headers::{HeaderChange, HeaderChanges};
 pub use holds::{HeldState, Hold, HoldAction, PullWaiting};
 pub use journal::{
-    CatchUp, JournalChange, JournalEntry, JournalResult, JournalStep, JournalSubscription, JournalSweep,
-    MoveProof,
+    CatchUp, JournalChange, JournalEntry, JournalForget, JournalResult, JournalStep, JournalSubscription,
+    JournalSweep, MoveProof,
 };
 pub use logs::{Append, AppendBatch, IfLatest, Marker, MessageRecords, ProducerSequence, TrimTopic};
 pub use members::{
@@ -84,8 +86,8 @@ pub struct Batch {
     /// level.
     #[prost(sint64, tag = "5")]
     pub wall_offset_ms: i64,
-    /// The memory that one kind of remembered ids, the group states or the changed headers of one queue may
-    /// grow to in this entry, bytes. The proposer derives it from what the group's nodes have free. With 0,
+    /// The memory that one kind of ids, producers or states of one queue may grow to in this entry, bytes.
+    /// The proposer derives it from what the group's nodes have free: see [`crate::memory_share`]. With 0,
     /// and below [`ID_MEMORY_LEVEL`](crate::feature_level::ID_MEMORY_LEVEL), fixed limits hold instead.
     #[prost(uint64, tag = "6")]
     pub memory_bytes_max: u64,
@@ -110,7 +112,8 @@ pub struct Command {
         oneof = "CommandKind",
         tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, \
                 26, 27, 28, 29, 30, 31, 32, 34, 35, 36, 37, 38, 39, 40, 41, 42, 43, 44, 45, 46, 47, 48, \
-                49, 50, 51, 52, 53, 54, 55, 58, 59, 60, 61, 62, 63, 64, 65, 70, 71, 78, 79, 80, 180"
+                49, 50, 51, 52, 53, 54, 55, 58, 59, 60, 61, 62, 63, 64, 65, 70, 71, 78, 79, 80, 180, \
+                190"
     )]
     pub kind: Option<CommandKind>,
 }
@@ -247,6 +250,9 @@ pub enum CommandKind {
     /// that were transferred to that shard.
     #[prost(message, tag = "80")]
     DependOn(DependOn),
+    /// Forgets idle producers, and the books and tombstones of deleted queues.
+    #[prost(message, tag = "190")]
+    Forget(Forget),
     /// Catalog: the first entry of a cluster.
     #[prost(message, tag = "40")]
     Bootstrap(Bootstrap),

@@ -29,6 +29,7 @@ pub mod ids;
 pub mod invariants;
 pub mod limits;
 pub mod machine;
+pub mod memory_share;
 pub mod parts;
 pub mod promotion;
 mod queue;

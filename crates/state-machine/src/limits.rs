@@ -235,6 +235,8 @@ pub const SCHEDULE_REPEAT_MIN_MS: u64 = 60_000;
 /// From this change of the wall-clock time against machine time on, the clock counts as set, ms. A smaller
 /// one is a correction.
 pub const WALL_STEP_MIN_MS: u64 = 1_000;
+/// What a schedule counts in addition to its name and payload, bytes: about the memory around them.
+pub const SCHEDULE_OVERHEAD_BYTES: u64 = 512;
 /// Largest message of a schedule, payload bytes.
 pub const SCHEDULE_BYTES_MAX: usize = 64 * 1024;
 
@@ -262,6 +264,22 @@ pub const PRODUCER_RESULTS_MAX: u64 = 1024;
 pub const PRODUCERS_PER_QUEUE_MAX: usize = 100_000;
 /// A producer that has sent nothing for this long is forgotten, ms.
 pub const PRODUCER_IDLE_MS: u64 = 7 * DAY_MS;
+/// A shortage of memory spares a producer that has sent within this time, ms. By default, librdkafka retries
+/// a batch for 5 minutes, Kafka's Java client for 2, and our own clients for 30 s.
+pub const PRODUCER_RETRY_MS: u64 = 360_000;
+/// A producer that has been idle for this long counts as free memory, ms. It is well above
+/// [`PRODUCER_RETRY_MS`], because a flood of new producers always has some that have just passed that.
+pub const PRODUCER_SPARE_MS: u64 = 2 * PRODUCER_RETRY_MS;
+/// The leader sees the idle times of producers in steps of this, ms.
+pub const PRODUCER_IDLE_STEP_MS: u64 = 1_000;
+/// Producers of each kind that a queue may have however short of memory the nodes are.
+pub const PRODUCERS_ALLOWANCE: usize = 64;
+/// What a producer counts without its results or batches, bytes: about its memory.
+pub const PRODUCER_BYTES: u64 = 256;
+/// What each remembered result or batch of a producer counts, bytes.
+pub const PRODUCER_RESULT_BYTES: u64 = 24;
+/// What a result counts in addition if it is more than a range of sequences, without its text and duplicates.
+pub const PRODUCER_DETAILS_BYTES: u64 = 128;
 /// Deduplication ids that a queue of any size may remember. More must fit into its `bytes_max`.
 pub const DEDUP_IDS_ALLOWANCE: usize = 1_000_000;
 /// Request ids that a queue of any size may remember: this many for sends, and this many for receives.
@@ -349,8 +367,11 @@ pub const FORGET_STEP_MS: u64 = 10_000;
 pub const FREE_CHUNKS_PER_ENTRY_MAX: usize = 256;
 /// See [`FREE_CHUNKS_PER_ENTRY_MAX`].
 pub const FREE_SENDS_PER_CHUNK: usize = 16;
-/// Dropped queues that a shard remembers; beyond it the lowest uids are forgotten.
+/// Dropped queues that a shard remembers; beyond it the oldest are forgotten.
 pub const TOMBSTONES_MAX: usize = 65_536;
+/// How long a dropped queue is remembered within that limit, however short the time of its books is, ms. It
+/// is far beyond the deadline of any call that could arrive late.
+pub const TOMBSTONE_KEPT_MIN_MS: u64 = 3_600_000;
 /// Digests of recent entries that are kept for comparison.
 pub const RECENT_DIGESTS_MAX: usize = 256;
 

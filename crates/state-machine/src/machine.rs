@@ -14,11 +14,11 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use crate::catalog::Catalog;
 use crate::command::{Batch, CheckDigest, CommandKind, JournalChange, JournalSweep, TermStart};
-use crate::digest;
 use crate::effects::Effects;
 use crate::feature_level::{ID_MEMORY_LEVEL, LEVEL_IN_BATCHES};
 use crate::ids::{QueueUid, RaftGroupId, TimestampMs};
 use crate::limits;
+use crate::memory_share::IdMemory;
 use crate::queue::{ApplyContext, DeferredFree, MemoryQuota, Queue};
 use crate::reply::{Applied, Rejection, Reply};
 use crate::wall_clock::{ApplyTime, WallClock};
@@ -33,6 +33,7 @@ mod commands;
 mod damaged_page;
 mod deleted_books;
 mod enqueue_due;
+mod forget;
 mod graces;
 mod interface;
 mod invariants;
@@ -49,6 +50,7 @@ mod queues;
 mod restore;
 mod sparse_pages;
 mod targets;
+mod tombstones;
 mod transact;
 
 pub use crate::queue::commands::restarts::{Claim, NodeProcess};
@@ -94,7 +96,7 @@ pub struct Machine {
     queues: BTreeMap<QueueUid, Box<Queue>>,
     topics: BTreeMap<QueueUid, Box<Queue>>,
     /// Uids of the queues that were dropped here, so that a late command cannot create one again.
-    tombstones: BTreeSet<QueueUid>,
+    tombstones: tombstones::Tombstones,
     /// The final message accounting (*books*) of dropped queues.
     deleted_books: deleted_books::DeletedBooks,
     /// Queues whose books an overview or a metrics scrape reads. This index saves scanning all other queues.
@@ -108,6 +110,8 @@ pub struct Machine {
     /// Queues with schedules, by the wall-clock time of their last firing. It finds the schedules to plan
     /// again after the clock was set back.
     last_fired: BTreeSet<(TimestampMs, QueueUid)>,
+    /// Queues with producers, by the machine time at which the longest idle one last sent.
+    idle_producers: BTreeSet<(TimestampMs, QueueUid)>,
     /// Subscriptions that wait for the leader to propose a [`Replay`](crate::command::Replay).
     replaying: BTreeSet<QueueUid>,
     /// Queues, topics and subscriptions that have expired, and wait for the catalog to delete them.
@@ -136,9 +140,9 @@ pub struct Machine {
     resident_bytes: u64,
     /// The queues and topics that have payloads in memory.
     resident: BTreeSet<QueueUid>,
-    /// Memory used by idempotency state, over all queues: see [`Self::id_memory_bytes`].
-    id_memory_bytes: u64,
-    /// Sum of the digests of all queues, tombstones and migrations. [`Self::digest`] adds the other state.
+    /// What all queues take in addition to their messages.
+    id_memory: IdMemory,
+    /// Sum of the digests of all queues and migrations. [`Self::digest`] adds the other state.
     digest_sum: u64,
     /// Memory of purged and dropped queues. Each entry frees a bounded part, so that no entry stalls the
     /// shard.
@@ -187,13 +191,14 @@ impl Machine {
             catalog: Catalog::new(),
             queues: BTreeMap::new(),
             topics: BTreeMap::new(),
-            tombstones: BTreeSet::new(),
+            tombstones: tombstones::Tombstones::default(),
             deleted_books: deleted_books::DeletedBooks::default(),
             notable_books: BTreeSet::new(),
             migrations: BTreeMap::new(),
             due: BTreeSet::new(),
             wall_due: BTreeSet::new(),
             last_fired: BTreeSet::new(),
+            idle_producers: BTreeSet::new(),
             replaying: BTreeSet::new(),
             expired: BTreeSet::new(),
             unplanned: BTreeSet::new(),
@@ -209,7 +214,7 @@ impl Machine {
             rewritten_pages: BTreeMap::new(),
             resident_bytes: 0,
             resident: BTreeSet::new(),
-            id_memory_bytes: 0,
+            id_memory: IdMemory::default(),
             digest_sum: 0,
             deferred_frees: VecDeque::new(),
             recent_digests: VecDeque::new(),
@@ -419,9 +424,4 @@ fn invalid(text: &str) -> Reply {
 
 fn queue_gone() -> Reply {
     Reply::Rejected(Rejection::QueueGone)
-}
-
-fn tombstone_hash(uid: QueueUid) -> u64 {
-    // The constant distinguishes tombstones from other kinds of item in the digest.
-    digest::words(21, &[uid])
 }

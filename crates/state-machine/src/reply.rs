@@ -446,6 +446,10 @@ pub enum Rejection {
     /// them can be evicted yet.
     #[error("too many remembered ids: {0}")]
     DedupFull(String),
+    /// Like `DedupFull`, for the first send of a producer. The producer is not remembered, so its sequence is
+    /// not consumed.
+    #[error("too many remembered ids: {0}")]
+    TooManyProducers(String),
     /// A newer stream of the same consumer is attached.
     #[error("another stream of this consumer is attached")]
     ConsumerReplaced,

@@ -141,6 +141,20 @@ pub struct MigrationRow {
     pub phase: u32,
 }
 
+/// A queue that was dropped here. Stored.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct TombstoneRow {
+    /// Machine time of the drop.
+    #[prost(uint64, tag = "1")]
+    pub dropped_ms: TimestampMs,
+}
+
+impl TombstoneRow {
+    /// What is stored instead below [`FORGETTING_LEVEL`](crate::feature_level::FORGETTING_LEVEL). It is not
+    /// protobuf.
+    pub const WITHOUT_TIME: &[u8] = &[1];
+}
+
 /// Key of the machine row.
 #[must_use]
 pub fn machine_key() -> Bytes {

@@ -56,7 +56,7 @@ class AppendBatch:
 
     #: The messages, at least one. They must not have deduplication ids.
     messages: Sequence[Union[AppendMessage, MessageLike]]
-    #: Makes the batch idempotent for 7 days, and keeps the batches of a producer in order.
+    #: Makes the batch idempotent for up to 7 days, and keeps the batches of a producer in order.
     producer: Optional[ProducerSequence] = None
     #: The idempotency key for a batch without a producer, 16 bytes. A retry within two minutes does not
     #: append again. Default: random.

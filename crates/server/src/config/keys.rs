@@ -102,6 +102,8 @@ pub const KEYS: &[Key<'static>] = &[
     key("limits.copy_bytes_per_second", ValueKind::Number),
     key("limits.disk_free_bytes", ValueKind::Number),
     key("limits.throttle_replays", ValueKind::Boolean),
+    key("limits.producer_idle_seconds", ValueKind::Number),
+    key("limits.deleted_books_seconds", ValueKind::Number),
     key("metrics.queues_max", ValueKind::Number),
     key("traces.endpoint", ValueKind::Text),
 ];

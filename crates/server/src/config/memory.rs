@@ -27,7 +27,7 @@ impl Limits {
         if self.memory_bytes == 0 { BUDGET_BYTES_ASSUMED } else { self.memory_bytes }
     }
 
-    /// The memory for remembered ids and group states of all replicas of the node, bytes.
+    /// The memory for the remembered ids, producers and states of all replicas of the node, bytes.
     #[must_use]
     pub fn id_memory_bytes(&self) -> u64 {
         // A quarter holds about as many ids as the whole budget did in release 0.2, so an upgrade rejects

@@ -17,6 +17,8 @@ mod tls;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
+use phalanx_state_machine::books::DELETED_BOOKS_KEPT_MS;
+use phalanx_state_machine::limits::PRODUCER_IDLE_MS;
 use serde::{Deserialize, Serialize};
 
 pub use console::ConsoleSection;
@@ -35,6 +37,10 @@ pub const REQUEST_BYTES_DEFAULT: u64 = 21 * 1024 * 1024;
 pub const NODES_MAX: usize = 7;
 /// The maximum of `cluster.shards`.
 pub const SHARDS_MAX: u64 = 256;
+/// The default and the maximum of `limits.producer_idle_seconds`.
+const PRODUCER_IDLE_SECONDS_MAX: u64 = PRODUCER_IDLE_MS / 1000;
+/// The default and the maximum of `limits.deleted_books_seconds`.
+const DELETED_BOOKS_SECONDS_MAX: u64 = DELETED_BOOKS_KEPT_MS / 1000;
 
 /// The configuration of a node.
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -348,6 +354,10 @@ pub struct Limits {
     /// `limits.throttle_replays`: whether Kafka consumers that are far behind yield to writers. It is off by
     /// default, because any delay can make a consumer miss records that are about to expire.
     pub throttle_replays: bool,
+    /// `limits.producer_idle_seconds`: how long queues and partitions remember a producer that sends nothing.
+    pub producer_idle_seconds: u64,
+    /// `limits.deleted_books_seconds`: how long the books of a deleted queue are kept.
+    pub deleted_books_seconds: u64,
 }
 
 impl Default for Limits {
@@ -362,6 +372,8 @@ impl Default for Limits {
             copy_bytes_per_second: 64 * 1024 * 1024,
             disk_free_bytes: 0,
             throttle_replays: false,
+            producer_idle_seconds: PRODUCER_IDLE_SECONDS_MAX,
+            deleted_books_seconds: DELETED_BOOKS_SECONDS_MAX,
         }
     }
 }

@@ -5,7 +5,10 @@ use std::fmt::Display;
 use std::net::IpAddr;
 
 use super::memory::BUDGET_BYTES_MIN;
-use super::{GRPC_MESSAGE_BYTES_MAX, NODES_MAX, NodeConfig, SHARDS_MAX, console};
+use super::{
+    DELETED_BOOKS_SECONDS_MAX, GRPC_MESSAGE_BYTES_MAX, NODES_MAX, NodeConfig, PRODUCER_IDLE_SECONDS_MAX,
+    SHARDS_MAX, console,
+};
 
 /// The maximum of `node.id`.
 const NODE_ID_MAX: u64 = 65_535;
@@ -82,6 +85,7 @@ pub(super) fn check(config: &NodeConfig) -> Result<(), ConfigError> {
     check_cluster(config)?;
     super::kubernetes::check(config)?;
     check_scrub(config)?;
+    check_times(config)?;
     check_sizes(config)
 }
 
@@ -273,6 +277,18 @@ fn check_scrub(config: &NodeConfig) -> Result<(), ConfigError> {
     let interval = config.scrub.interval_seconds;
     require(interval <= INTERVAL_SECONDS_MAX, "scrub.interval_seconds", || {
         format!("scrub.interval_seconds is {interval}, must be 0 to {INTERVAL_SECONDS_MAX}")
+    })
+}
+
+fn check_times(config: &NodeConfig) -> Result<(), ConfigError> {
+    let times = [
+        ("limits.producer_idle_seconds", config.limits.producer_idle_seconds, PRODUCER_IDLE_SECONDS_MAX),
+        ("limits.deleted_books_seconds", config.limits.deleted_books_seconds, DELETED_BOOKS_SECONDS_MAX),
+    ];
+    times.into_iter().try_for_each(|(key, seconds, seconds_max)| {
+        require((1..=seconds_max).contains(&seconds), key, || {
+            format!("{key} is {seconds}, must be 1 to {seconds_max}")
+        })
     })
 }
 

@@ -67,6 +67,8 @@ pub struct Capacity {
     pub room_bytes: Option<u64>,
     /// The node's memory limit for one kind of remembered id in one queue, in bytes.
     pub id_room_bytes: Option<u64>,
+    /// How long the node can remember idle producers, in milliseconds.
+    pub producer_idle_ms: Option<u64>,
     /// Whether the node's configuration allows shards to be added automatically.
     pub allows_new_shards: Option<bool>,
 }
@@ -174,6 +176,7 @@ impl Peer {
                 entry_bytes_max: Some(response.entry_bytes_max as usize).filter(|bytes| *bytes > 0),
                 room_bytes: response.room_bytes,
                 id_room_bytes: response.id_room_bytes,
+                producer_idle_ms: response.producer_idle_ms,
                 allows_new_shards: Some(!response.keeps_shard_count),
             };
         }
@@ -266,10 +269,12 @@ impl Peers {
         self.own_presence.lock()
     }
 
-    /// Sets this node's [`Capacity::id_room_bytes`].
-    pub fn set_own_id_room(&self, bytes: u64) {
+    /// Sets this node's [`Capacity::id_room_bytes`] and [`Capacity::producer_idle_ms`].
+    pub fn set_own_id_limits(&self, room_bytes: u64, producer_idle_ms: u64) {
         if let Some(own) = self.get(self.own_node) {
-            own.capacity.lock().id_room_bytes = Some(bytes);
+            let mut capacity = own.capacity.lock();
+            capacity.id_room_bytes = Some(room_bytes);
+            capacity.producer_idle_ms = Some(producer_idle_ms);
         }
     }
 

@@ -1,82 +1,102 @@
-//! Divides the node's memory budget for remembered ids and group states among the queues.
+//! Keeps what queues remember within the nodes' memory and configured times.
 //!
-//! A queue may grow to a multiple of the memory that is still free. So the largest queues hit their limit
-//! first, and always leave room for smaller ones. Each node reports that limit to its peers, and a leader
-//! writes the lowest limit in its group into each entry. The state machine enforces it, because only the
-//! state machine can tell a retry from a new call.
+//! Each node derives its limits from its [`MemoryShare`], and reports them to its peers. A leader writes the
+//! lowest room in its group into each entry, and proposes to forget the producers that have been idle for the
+//! shortest of the times. The state machine enforces both, because only it can tell a retry from a new call.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::join_all;
+use phalanx_state_machine::command::{CommandKind, Forget};
+use phalanx_state_machine::feature_level::FORGETTING_LEVEL;
+use phalanx_state_machine::limits::PRODUCER_IDLE_MS;
+use phalanx_state_machine::memory_share::MemoryShare;
+
+use crate::net::peers::Capacity;
+use crate::replica::Replica;
+use crate::routing::catalog_reader::known_level;
 use crate::routing::node_state::NodeState;
 
 /// Interval between measurements. Queues that grow at the same time can exceed the budget by what they add
 /// until their leaders learn of the next measurement.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
-/// A queue may use this multiple of the free memory. A queue that grows alone stops at three quarters of the
-/// budget.
-const FREE_FACTOR: u64 = 3;
-/// Each queue is guaranteed the budget divided by this, even if nothing is free. Thousands of queues could
-/// exhaust the memory that way, so the guarantee shrinks to [`ROOM_BYTES_MIN`] as usage approaches twice the
-/// budget.
-const GUARANTEE_DIVISOR: u64 = 128;
-/// The smallest limit of a queue. It is enough for four calls a second.
-const ROOM_BYTES_MIN: u64 = 16 * 1024;
+/// How long one shard can keep the others from their next [`Forget`].
+const FORGET_WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// Runs until the node stops.
 pub(super) async fn run(state: Arc<NodeState>) {
-    let watch = async {
+    let measure = async {
         loop {
-            update(&state);
+            update_limits(&state);
             phalanx_raft::sleep_about(CHECK_INTERVAL).await;
         }
     };
-    state.stop.run_until_cancelled(watch).await;
+    // One command at a time for each shard also paces the deletions that its checkpoints have to write.
+    let forget = async {
+        loop {
+            phalanx_raft::sleep_about(CHECK_INTERVAL).await;
+            let replicas = state.replicas();
+            let due = replicas.iter().filter_map(|replica| Some((replica, due_command(&state, replica)?)));
+            join_all(due.map(|(replica, command)| propose(replica, command))).await;
+        }
+    };
+    state.stop.run_until_cancelled(async { tokio::join!(measure, forget) }).await;
 }
 
-fn update(state: &NodeState) {
-    let own_bytes = room_bytes(state.config.limits.id_memory_bytes(), state.used_id_memory_bytes());
-    state.peers.set_own_id_room(own_bytes);
-    for replica in state.replicas() {
-        let told = state.peers.nodes_of_group(replica.id()).into_iter().filter_map(|node| {
-            // Ignore a node that is down or hung: it frees no ids, so its last limit would block senders
-            // permanently.
-            let peer = state.peers.get(node).filter(|peer| peer.is_reachable())?;
-            peer.capacity().id_room_bytes.filter(|_| !state.peers.is_unfit(node, replica.id()))
-        });
+fn update_limits(state: &NodeState) {
+    let replicas = state.replicas();
+    // A shard without a leader forgets nothing, and the others must not wait for its producers to go first.
+    let led = replicas.iter().filter(|replica| replica.group.leadership().borrow().leader.is_some());
+    let idle_times = led.map(|replica| {
+        let now_ms = replica.clock.now_ms();
+        replica.group.read(|machine| machine.longest_producer_idle_ms(now_ms))
+    });
+    let share = MemoryShare {
+        bytes: state.config.limits.id_memory_bytes(),
+        used: state.used_id_memory(),
+        longest_idle_ms: idle_times.max().unwrap_or(0),
+        level: known_level(state).unwrap_or(0),
+    };
+    let own_bytes = share.room_bytes();
+    let configured_ms = state.config.limits.producer_idle_seconds * 1000;
+    let idle_ms = share.producer_idle_ms().map_or(configured_ms, |short_ms| short_ms.min(configured_ms));
+    state.peers.set_own_id_limits(own_bytes, idle_ms);
+    for replica in &replicas {
+        let told = capacities(state, replica).filter_map(|capacity| capacity.id_room_bytes);
         replica.clock.set_memory_bytes_max(told.fold(own_bytes, u64::min));
     }
 }
 
-/// The memory limit for one kind of id in one queue.
-fn room_bytes(share_bytes: u64, used_bytes: u64) -> u64 {
-    // Without this cap, a fast-growing queue could take the whole budget between two measurements.
-    let free_bytes = share_bytes.saturating_sub(used_bytes).min(share_bytes / (FREE_FACTOR + 1));
-    let excess_bytes = used_bytes.saturating_sub(share_bytes);
-    let guaranteed_bytes = share_bytes.saturating_sub(excess_bytes) / GUARANTEE_DIVISOR;
-    (free_bytes * FREE_FACTOR).max(guaranteed_bytes).max(ROOM_BYTES_MIN)
+/// What the nodes of a replica's group have reported. A node that is down or hung is left out: it frees no
+/// ids, so its last limit would block senders permanently.
+fn capacities(state: &NodeState, replica: &Replica) -> impl Iterator<Item = Capacity> {
+    let nodes = state.peers.nodes_of_group(replica.id()).into_iter();
+    let fit = nodes.filter(|node| !state.peers.is_unfit(*node, replica.id()));
+    let reachable = fit.filter_map(|node| state.peers.get(node)).filter(|peer| peer.is_reachable());
+    reachable.map(|peer| peer.capacity())
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    const SHARE: u64 = 12_800_000;
-
-    #[test]
-    fn a_queue_that_takes_all_it_may_leaves_room_for_the_next() {
-        let first = room_bytes(SHARE, 0);
-        let second = (0..).step_by(100).find(|bytes| *bytes >= room_bytes(SHARE, first + bytes)).unwrap();
-        assert_eq!((first, second), (9_600_000, 2_400_000));
-        assert_eq!(room_bytes(SHARE, SHARE), 100_000);
-        assert_eq!(room_bytes(SHARE, 2 * SHARE), ROOM_BYTES_MIN);
+/// The command that this node must propose as the replica's leader; `None` if nothing is to be forgotten.
+fn due_command(state: &NodeState, replica: &Replica) -> Option<Forget> {
+    if !replica.is_leader() || known_level(state) < Some(FORGETTING_LEVEL) {
+        return None;
     }
+    let own = state.peers.get(state.node()).map(|own| own.capacity());
+    let told = capacities(state, replica).chain(own).filter_map(|capacity| capacity.producer_idle_ms);
+    let command = Forget {
+        // After the longest time, the state machine's own timers forget producers.
+        producer_idle_ms: told.min().filter(|idle_ms| *idle_ms < PRODUCER_IDLE_MS).unwrap_or(0),
+        deleted_kept_ms: state.config.limits.deleted_books_seconds * 1000,
+    };
+    let now_ms = replica.clock.now_ms();
+    replica.group.read(|machine| machine.has_forgettable(command, now_ms)).then_some(command)
+}
 
-    #[test]
-    fn queues_that_grow_together_stay_within_the_share() {
-        for count in [2, 10, 100] {
-            let each = (0..).step_by(100).find(|bytes| *bytes >= room_bytes(SHARE, count * bytes)).unwrap();
-            assert!((SHARE * 3 / 4..=SHARE).contains(&(count * each)), "{count} of {each}");
-        }
+/// After a failure, the next round proposes what is due then.
+async fn propose(replica: &Replica, command: Forget) {
+    let submit = replica.batcher.submit(CommandKind::Forget(command).into());
+    if let Ok(Err(error)) = tokio::time::timeout(FORGET_WAIT_MAX, submit).await {
+        tracing::debug!(group_id = replica.id(), %error, "nothing was forgotten");
     }
 }

@@ -111,7 +111,9 @@ impl Node for NodeService {
             (answer.led_groups, answer.led_bytes) = leaders::led_sizes(state).into_iter().unzip();
             answer.entry_bytes_max = state.groups.entry_bytes_max() as u64;
             answer.room_bytes = state.disk_monitor.room_bytes();
-            answer.id_room_bytes = state.peers.get(state.node()).and_then(|own| own.capacity().id_room_bytes);
+            let capacity = state.peers.get(state.node()).map(|own| own.capacity()).unwrap_or_default();
+            answer.id_room_bytes = capacity.id_room_bytes;
+            answer.producer_idle_ms = capacity.producer_idle_ms;
             answer.keeps_shard_count = !state.config.cluster.auto_shards;
             state.peers.report_links(&mut answer);
             state.peers.own_presence().tell(&mut answer);

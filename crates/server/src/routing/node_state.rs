@@ -9,6 +9,7 @@ use parking_lot::{Mutex, RwLock};
 use phalanx_proto::health::NodeCondition;
 use phalanx_raft::{Groups, Opaque};
 use phalanx_state_machine::ids::{Id128, NodeId, RaftGroupId};
+use phalanx_state_machine::memory_share::IdMemory;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
@@ -151,9 +152,10 @@ impl NodeState {
         conditions
     }
 
-    /// The memory that all replicas of this node use for remembered ids and group states, bytes.
-    pub(crate) fn used_id_memory_bytes(&self) -> u64 {
-        self.replicas().iter().map(|replica| replica.group.read(|machine| machine.id_memory_bytes())).sum()
+    /// The memory that all replicas of this node use for remembered ids, producers and states.
+    pub(crate) fn used_id_memory(&self) -> IdMemory {
+        let used = |replica: &Arc<Replica>| replica.group.read(|machine| machine.id_memory());
+        self.replicas().iter().map(used).fold(IdMemory::default(), |sum, one| sum + one)
     }
 
     /// The largest entry that the logs of all nodes accept, bytes. Nodes that have reported no limit are

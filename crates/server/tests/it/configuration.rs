@@ -118,6 +118,8 @@ fn each_rule_refuses_what_it_is_for() {
     refused(&[("PHALANX_LIMITS_REQUEST_MEMORY_BYTES", "1000000")], "limits.request_memory_bytes");
     refused(&[("PHALANX_LIMITS_CONNECTIONS", "0")], "limits.connections");
     refused(&[("PHALANX_LIMITS_STREAMS", "0")], "limits.streams");
+    refused(&[("PHALANX_LIMITS_PRODUCER_IDLE_SECONDS", "0")], "limits.producer_idle_seconds");
+    refused(&[("PHALANX_LIMITS_DELETED_BOOKS_SECONDS", "86401")], "limits.deleted_books_seconds");
     refused(&[("PHALANX_METRICS_QUEUES_MAX", "10001")], "metrics.queues_max");
 }
 

@@ -7,11 +7,13 @@
 //! joined, so an empty disk can never impersonate an earlier disk of the same node; a replica stays in
 //! `leaving` until its group has confirmed that it is no longer a member.
 
+use std::collections::BTreeSet;
+
 use super::{Catalog, GROUPS_MAX, NODE_ID_MAX, NODES_MAX, REPLICAS_MAX, invalid};
 use crate::command::{
     Balance, ConfirmGroup, GroupRow, JoinNode, NodeRow, NodeState, PlaceGroup, ReplicaRow, SetNode,
 };
-use crate::feature_level::AUTO_BALANCE_LEVEL;
+use crate::feature_level::{AUTO_BALANCE_LEVEL, FORGETTING_LEVEL};
 use crate::ids::{Id128, NodeId, replica_slot};
 use crate::reply::{Rejection, Reply};
 
@@ -126,6 +128,11 @@ impl Catalog {
         row.slots_above = self.last_slot;
         row.set_state(NodeState::Joining);
         self.put_node(row);
+        if self.nodes.len() > NODES_MAX
+            && let Some(oldest) = self.forgettable_node()
+        {
+            self.remove_node(oldest);
+        }
         let node = command.node;
         for group in self.groups.values().cloned().collect::<Vec<_>>() {
             self.replace_replica(group, node);
@@ -179,7 +186,8 @@ impl Catalog {
         }
         let Some(row) = self.nodes.get(&node) else {
             let members = self.nodes.values().filter(|row| row.state() != NodeState::Removed).count();
-            return match (command.is_new, members < MEMBERS_MAX && self.nodes.len() < NODES_MAX) {
+            let has_row = self.nodes.len() < NODES_MAX || self.forgettable_node().is_some();
+            return match (command.is_new, members < MEMBERS_MAX && has_row) {
                 (false, _) => Err(invalid(format!("the cluster does not know node {node}"))),
                 (true, false) => Err(invalid(format!("a cluster has at most {MEMBERS_MAX} nodes"))),
                 (true, true) => Ok(()),
@@ -197,6 +205,19 @@ impl Catalog {
                 "node {node} is a member with another disk: if that one is gone for good, run `phalanx cluster replace {node}`"
             ))),
         }
+    }
+
+    /// The removed node whose row makes way when the catalog has [`NODES_MAX`]: of those that no group lists,
+    /// the one that joined first. Its disk is still turned away afterwards, as that of an unknown node.
+    fn forgettable_node(&self) -> Option<NodeId> {
+        if self.level() < FORGETTING_LEVEL {
+            return None;
+        }
+        let replicas = self.groups.values().flat_map(|group| group.replicas.iter().chain(&group.leaving));
+        let listed: BTreeSet<NodeId> = replicas.map(|replica| replica.node).collect();
+        let removed = self.nodes.values().filter(|row| row.state() == NodeState::Removed);
+        let unlisted = removed.filter(|row| !listed.contains(&row.node));
+        unlisted.min_by_key(|row| row.slots_above).map(|row| row.node)
     }
 
     /// Drains or removes a node, gives up its disk, or ends a drain.

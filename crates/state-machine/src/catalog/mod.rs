@@ -66,7 +66,7 @@ pub use standalone::{TopicName, is_standalone_name};
 pub const QUEUES_MAX: usize = 1_000_000;
 /// Maximum number of queues below [`MANY_QUEUES_LEVEL`].
 const QUEUES_MAX_BELOW_LEVEL: usize = 100_000;
-/// Maximum number of nodes of a cluster.
+/// Maximum number of nodes that the catalog has rows of, including removed ones.
 pub const NODES_MAX: usize = 1_000;
 /// Highest id of a node.
 const NODE_ID_MAX: u64 = 65_535;

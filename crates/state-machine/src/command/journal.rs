@@ -72,7 +72,7 @@ pub struct JournalEntry {
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct JournalStep {
     /// The change; `None` if it is of a kind that only a newer version knows.
-    #[prost(oneof = "JournalChange", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9")]
+    #[prost(oneof = "JournalChange", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 19")]
     pub change: Option<JournalChange>,
 }
 
@@ -106,6 +106,23 @@ pub enum JournalChange {
     /// A new leader has prolonged the reconnect graces of this queue.
     #[prost(uint64, tag = "9")]
     KeepGraces(QueueUid),
+    /// A queue forgot its idle producers.
+    #[prost(message, tag = "19")]
+    ForgetProducers(JournalForget),
+}
+
+/// See [`JournalChange::ForgetProducers`].
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+pub struct JournalForget {
+    /// The queue.
+    #[prost(uint64, tag = "1")]
+    pub uid: QueueUid,
+    /// See [`Forget::producer_idle_ms`](super::Forget::producer_idle_ms).
+    #[prost(uint64, tag = "2")]
+    pub idle_ms: u64,
+    /// How many producers were left of the command's budget after other queues.
+    #[prost(uint32, tag = "3")]
+    pub count_max: u32,
 }
 
 /// See [`JournalChange::Sweep`].

@@ -127,13 +127,14 @@ impl Machine {
             (1.., 0) => _ = self.resident.remove(&uid),
             _ => {}
         }
-        self.id_memory_bytes = self.id_memory_bytes + now.id_memory_bytes - before.id_memory_bytes;
+        self.id_memory = self.id_memory + now.id_memory - before.id_memory;
         self.dirty_rows = self.dirty_rows + now.dirty_rows - before.dirty_rows;
         self.dirty_bytes = self.dirty_bytes + now.dirty_bytes - before.dirty_bytes;
         let times = [
             (&mut self.due, before.due_ms, now.due_ms),
             (&mut self.wall_due, before.wall_due_ms, now.wall_due_ms),
             (&mut self.last_fired, before.fired_ms, now.fired_ms),
+            (&mut self.idle_producers, before.producers_idle_since_ms, now.producers_idle_since_ms),
         ];
         for (set, before, now) in times {
             if before != now {

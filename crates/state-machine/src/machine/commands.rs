@@ -44,6 +44,7 @@ impl Machine {
             CommandKind::Transaction(command) => self.transact(command, effects),
             CommandKind::Append(append) => self.append(append, effects),
             CommandKind::TrimTopic(trim) => self.trim_topic(*trim),
+            CommandKind::Forget(command) => self.forget_past(*command),
             _ => match kind.queue_uid() {
                 Some(uid) => self.apply_to_queue(uid, kind, effects),
                 None => self.apply_cross_shard(kind, effects),

@@ -1,7 +1,7 @@
 //! Keeps the final *books* (counts of accepted and ended messages) of deleted queues.
 //!
 //! They are kept by name up to a limit. Beyond it, they are merged into one sum for each namespace and day.
-//! Outdated books are removed only when their space is needed, so that no timer wakes an idle shard.
+//! Outdated books are removed when their space is needed, and by a [`Forget`](crate::command::Forget).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,6 +25,8 @@ pub(super) struct DeletedBooks {
     eviction_order: BTreeSet<(bool, TimestampMs, QueueUid)>,
     /// The sums by day and namespace.
     sums: BTreeSet<(u64, String, QueueUid)>,
+    /// All books by the time of their last deletion.
+    by_age: BTreeSet<(TimestampMs, QueueUid)>,
     pub(super) hash_sum: u64,
 }
 
@@ -38,6 +40,11 @@ impl DeletedBooks {
         Ok(())
     }
 
+    /// The deletion time and the uid of the oldest books.
+    pub(super) fn oldest(&self) -> Option<(TimestampMs, QueueUid)> {
+        self.by_age.first().copied()
+    }
+
     fn insert(&mut self, books: QueueBooks) {
         self.remove(books.uid);
         self.hash_sum = self.hash_sum.wrapping_add(hash(&books));
@@ -46,6 +53,7 @@ impl DeletedBooks {
         } else {
             self.eviction_order.insert(eviction_key(&books));
         }
+        self.by_age.insert((books.deleted_ms, books.uid));
         self.by_uid.insert(books.uid, Box::new(books));
     }
 
@@ -54,6 +62,7 @@ impl DeletedBooks {
         self.hash_sum = self.hash_sum.wrapping_sub(hash(&books));
         self.eviction_order.remove(&eviction_key(&books));
         self.sums.remove(&sum_key(&books, uid));
+        self.by_age.remove(&(books.deleted_ms, uid));
         Some(books)
     }
 
@@ -159,7 +168,7 @@ impl Machine {
         self.deleted_books.insert(books);
     }
 
-    fn remove_deleted(&mut self, uid: QueueUid) -> Option<QueueBooks> {
+    pub(super) fn remove_deleted(&mut self, uid: QueueUid) -> Option<QueueBooks> {
         self.pending_changes.rows.push(RowChange { key: rows::deleted_books_key(uid), value: None });
         self.deleted_books.remove(uid)
     }

@@ -2,18 +2,21 @@
 
 use std::collections::BTreeMap;
 
-use super::{Machine, tombstone_hash};
+use super::Machine;
 use crate::ids::{QueueUid, Sequence};
+use crate::memory_share::IdMemory;
 
 impl Machine {
     /// Checks the catalog, every queue, and all totals and indexes: see [`crate::invariants::check`].
     pub(crate) fn check(&self) -> Result<(), String> {
         self.catalog.check()?;
-        let mut sum = self.tombstones.iter().fold(0_u64, |sum, uid| sum.wrapping_add(tombstone_hash(*uid)));
-        sum =
-            self.migrations.iter().fold(sum, |sum, (uid, migration)| sum.wrapping_add(migration.hash(*uid)));
+        self.tombstones.check()?;
+        let mut sum = self
+            .migrations
+            .iter()
+            .fold(0_u64, |sum, (uid, migration)| sum.wrapping_add(migration.hash(*uid)));
         let mut resident = 0;
-        let mut id_memory = 0;
+        let mut id_memory = IdMemory::default();
         self.check_topics()?;
         for (uid, queue) in self.queues.iter().chain(&self.topics) {
             let named = |cause: String| format!("queue {uid}: {cause}");
@@ -34,9 +37,9 @@ impl Machine {
             }
             sum = sum.wrapping_add(queue.counts().digest);
             resident += queue.resident_bytes();
-            id_memory += queue.id_memory_bytes();
+            id_memory = id_memory + queue.id_memory();
         }
-        self.check_wall_clock()?;
+        self.check_time_indexes()?;
         let all = self.queues.values().chain(self.topics.values());
         if self.due.len() != all.filter(|queue| queue.counts().due_ms.is_some()).count() {
             return Err("a due time of no queue".into());
@@ -48,8 +51,8 @@ impl Machine {
         if resident != self.resident_bytes {
             return Err(format!("{resident} bytes are resident, counted {}", self.resident_bytes));
         }
-        if id_memory != self.id_memory_bytes {
-            return Err(format!("ids take {id_memory} bytes, counted {}", self.id_memory_bytes));
+        if id_memory != self.id_memory {
+            return Err(format!("ids take {id_memory:?}, counted {:?}", self.id_memory));
         }
         if sum == self.digest_sum { Ok(()) } else { Err("sum of queues is wrong".into()) }
     }
@@ -59,10 +62,14 @@ impl Machine {
         self.queues.values().chain(self.topics.values()).map(|queue| queue.packed_count()).sum()
     }
 
-    /// Checks the two indexes by wall-clock time.
-    fn check_wall_clock(&self) -> Result<(), String> {
+    /// Checks the index of idle producers, and the two by wall-clock time.
+    fn check_time_indexes(&self) -> Result<(), String> {
         let open =
             || self.queues.iter().chain(&self.topics).filter(|(uid, _)| !self.is_closed_or_moved(**uid));
+        let idle = open().filter_map(|(uid, queue)| Some((queue.producers_idle_since_ms()?, *uid)));
+        if self.idle_producers != idle.collect() {
+            return Err("the queues with idle producers are wrong".into());
+        }
         let due = open().filter_map(|(uid, queue)| Some((queue.wall_due_ms()?, *uid)));
         let fired = open().filter_map(|(uid, queue)| Some((queue.fired_ms()?, *uid)));
         let is_right = self.wall_due == due.collect() && self.last_fired == fired.collect();

@@ -8,9 +8,8 @@ use prost::Message as _;
 
 use super::queue_migration::MigrationState;
 use super::restore::RestoreState;
-use super::{LoadError, Machine, MachineKind, tombstone_hash};
+use super::{LoadError, Machine, MachineKind};
 use crate::ids::QueueUid;
-use crate::limits::TOMBSTONES_MAX;
 use crate::queue::{DeferredFree, QueueLoader};
 use crate::rows::{self, MachineRow, MigrationRow, Table};
 use crate::wall_clock::WallClock;
@@ -233,7 +232,7 @@ impl Loader {
             return self.load_machine_row(key, value);
         }
         match key.first() {
-            Some(&rows::TOMBSTONE) => self.load_tombstone(&key[1..]),
+            Some(&rows::TOMBSTONE) => self.machine.tombstones.load_row(&key[1..], value),
             Some(&rows::DELETED_BOOKS) => self.machine.deleted_books.load_row(key, value),
             Some(&rows::MIGRATION) => self.load_migration(&key[1..], value),
             Some(&rows::RESTORE) if key.len() == 1 && self.machine.kind != MachineKind::Catalog => {
@@ -274,18 +273,6 @@ impl Loader {
         self.machine.checkpoint_index = row.applied_index;
         self.machine.dependencies = row.dependencies;
         Ok(())
-    }
-
-    fn load_tombstone(&mut self, suffix: &[u8]) -> Result<(), LoadError> {
-        let Ok(uid) = <[u8; 8]>::try_from(suffix) else { return Err("a key of the wrong length".into()) };
-        let uid = QueueUid::from_be_bytes(uid);
-        self.machine.tombstones.insert(uid);
-        self.machine.digest_sum = self.machine.digest_sum.wrapping_add(tombstone_hash(uid));
-        if self.machine.tombstones.len() > TOMBSTONES_MAX {
-            Err("too many tombstones".into())
-        } else {
-            Ok(())
-        }
     }
 
     fn load_migration(&mut self, suffix: &[u8], value: &Bytes) -> Result<(), LoadError> {

@@ -12,6 +12,7 @@ use crate::catalog::Catalog;
 use crate::command::{QueueKind, QueueSettings, Receive, Send, Transfer};
 use crate::digest;
 use crate::ids::{Id128, QueueUid, Sequence, TimestampMs, Token};
+use crate::memory_share::IdMemory;
 use crate::queue::Queue;
 use crate::reply::{HeldGroup, Rejection, Reply};
 use crate::rows::ScheduleRow;
@@ -72,7 +73,7 @@ impl Machine {
             ^ digest::words_if_used(70, &[self.wall.offset_ms().cast_unsigned(), self.wall.last_step_ms()]);
         let catalog = self.catalog_state().map_or(0, Catalog::digest);
         let restoring = self.restoring.as_ref().map_or(0, super::restore::RestoreState::digest);
-        [self.digest_sum, self.deleted_books.hash_sum, catalog, restoring]
+        [self.digest_sum, self.tombstones.hash_sum, self.deleted_books.hash_sum, catalog, restoring]
             .into_iter()
             .fold(head, u64::wrapping_add)
     }
@@ -83,11 +84,16 @@ impl Machine {
         self.resident_bytes
     }
 
-    /// The approximate memory used by remembered ids, plus the group states and changed headers that exceed
-    /// their queues' allowances, bytes.
+    /// The approximate memory of remembered ids, producers, group states, changed headers and schedules.
+    #[must_use]
+    pub fn id_memory(&self) -> IdMemory {
+        self.id_memory
+    }
+
+    /// The total of [`Self::id_memory`], bytes.
     #[must_use]
     pub fn id_memory_bytes(&self) -> u64 {
-        self.id_memory_bytes
+        self.id_memory.total_bytes()
     }
 
     /// Counts, positions and consumers of one queue; `None` for an unknown uid.
@@ -115,8 +121,7 @@ impl Machine {
     pub fn finds_nothing(&self, receive: &Receive, now_ms: TimestampMs) -> bool {
         self.queues.get(&receive.uid).is_some_and(|queue| queue.finds_nothing(receive, now_ms, self.level))
             && self.next_due_ms().is_none_or(|due_ms| due_ms > now_ms)
-            && self.migrations.is_empty()
-            && self.restoring.is_none()
+            && !self.is_closed_or_moved(receive.uid)
     }
 
     /// Whether a message waits that the consumer of this receive may get; `None` if the queue is not on this

@@ -3,10 +3,9 @@
 //! The catalog's leader retries these commands, and they can arrive late. An update with an old version is
 //! ignored, and a *tombstone* keeps a dropped queue from being created again.
 
-use bytes::Bytes;
 use phalanx_canary::Canary;
 
-use super::{Machine, RowChange, invalid, mark_touched, queue_gone, tombstone_hash};
+use super::{Machine, RowChange, invalid, mark_touched, queue_gone};
 use crate::command::{PutQueue, QueueKind};
 use crate::effects::Effects;
 use crate::feature_level::KEY_RETENTION_LEVEL;
@@ -123,24 +122,6 @@ impl Machine {
             topic.record_send(self.now_ms);
         }
         Some(*queue)
-    }
-
-    /// Records that a queue was dropped. Beyond the limit, the tombstone with the lowest uid is evicted.
-    pub(super) fn add_tombstone(&mut self, uid: QueueUid) {
-        if !self.tombstones.insert(uid) {
-            return;
-        }
-        self.digest_sum = self.digest_sum.wrapping_add(tombstone_hash(uid));
-        let key = crate::rows::tombstone_key(uid);
-        self.pending_changes.rows.push(RowChange { key, value: Some(Bytes::from_static(&[1])) });
-        if self.tombstones.len() > limits::TOMBSTONES_MAX
-            && let Some(oldest) = self.tombstones.pop_first()
-        {
-            self.digest_sum = self.digest_sum.wrapping_sub(tombstone_hash(oldest));
-            self.pending_changes
-                .rows
-                .push(RowChange { key: crate::rows::tombstone_key(oldest), value: None });
-        }
     }
 }
 

@@ -246,7 +246,7 @@ impl Machine {
             let is_free = known.is_none_or(|known| known.uids_through <= restore.uids_above)
                 && self.queues.range(range).next().is_none()
                 && self.topics.range(range).next().is_none()
-                && self.tombstones.range(range).next().is_none();
+                && self.tombstones.uids.range(range).next().is_none();
             return (!is_free).then(|| invalid("a restore with uids that others have had"));
         };
         if known.uids_above > restore.uids_above {
@@ -407,6 +407,7 @@ impl Machine {
         self.due.append(&mut other.due);
         self.wall_due.append(&mut other.wall_due);
         self.last_fired.append(&mut other.last_fired);
+        self.idle_producers.append(&mut other.idle_producers);
         self.replaying.append(&mut other.replaying);
         self.expired.append(&mut other.expired);
         self.unplanned.append(&mut other.unplanned);
@@ -419,7 +420,7 @@ impl Machine {
         self.dirty_rows += other.dirty_rows;
         self.dirty_bytes += other.dirty_bytes;
         self.resident_bytes += other.resident_bytes;
-        self.id_memory_bytes += other.id_memory_bytes;
+        self.id_memory = self.id_memory + other.id_memory;
         self.resident.append(&mut other.resident);
         self.digest_sum = self.digest_sum.wrapping_add(other.digest_sum);
         self.deferred_frees.append(&mut other.deferred_frees);

@@ -41,7 +41,7 @@ impl Machine {
         mark_touched(&mut self.touched, recording_queue);
         let key = command.repetition_key();
         // A retry gets the remembered reply of the first attempt.
-        if let Some(reply) = recording_queue.reply_without_append(&key, now.ms) {
+        if let Some(reply) = recording_queue.reply_without_append(&key, now) {
             return reply;
         }
         journal::record(&mut self.journal, command.uid, || JournalChange::MakeRoom(key.clone()));
@@ -115,7 +115,7 @@ impl Machine {
         // Check each queue's updates together, because several of its consumers may take part.
         for (uid, states) in &state_updates {
             let queue = self.served_queue(*uid)?;
-            queue.check_room_for_group_states(states, self.state_quota(queue))?;
+            queue.check_room_for_group_states(states, self.state_quota(queue), self.level)?;
         }
         let mut plans = Vec::with_capacity(command.sends.len());
         let mut topics = 0;

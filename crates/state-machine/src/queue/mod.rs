@@ -31,6 +31,7 @@ use crate::wall_clock::{ApplyTime, WallClock};
 mod books;
 mod forwarding;
 mod part;
+mod producers;
 mod promotion;
 mod room;
 mod stranded;

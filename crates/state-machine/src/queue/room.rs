@@ -1,5 +1,5 @@
-//! Memory quotas for what a queue keeps in addition to its messages: remembered ids, group states and changed
-//! headers.
+//! Memory quotas for what a queue keeps in addition to its messages: remembered ids, group states, changed
+//! headers and schedules. Producers have their own rules in [`super::producers`].
 //!
 //! Each kind has a separate quota, so that a day's deduplication ids never block a receive. A kind has an
 //! *allowance* that does not depend on the queue's size. Beyond it, `bytes_max` is the bound. A replica
@@ -8,8 +8,9 @@
 //!
 //! Rejection texts are stored with the results of producers, so changing one needs a feature level.
 
-use crate::feature_level::ID_MEMORY_LEVEL;
+use crate::feature_level::{FORGETTING_LEVEL, ID_MEMORY_LEVEL};
 use crate::limits::KIND_MEMORY_BYTES_MAX;
+use crate::memory_share::IdMemory;
 use crate::queue::Queue;
 
 /// Receives and transactions get this many times the quota of sends, so that senders are rejected first.
@@ -56,6 +57,13 @@ impl MemoryQuota {
         let is_certain = is_within_allowance && self.is_allowance_certain;
         (!is_certain && bytes > self.memory_bytes_max).then_some(Shortage::NodeMemory)
     }
+
+    /// Whether the nodes' memory keeps a kind of state from growing to `total_bytes`, which includes its
+    /// allowance. Otherwise the allowances would multiply by the number of queues.
+    pub(in crate::queue) fn memory_shortage(self, total_bytes: u64, level: u32) -> Option<Shortage> {
+        let is_short = level >= FORGETTING_LEVEL && (1..total_bytes).contains(&self.memory_bytes_max);
+        is_short.then_some(Shortage::NodeMemory)
+    }
 }
 
 impl Shortage {
@@ -82,9 +90,16 @@ impl Queue {
         }
     }
 
-    /// Its part of [`Machine::id_memory_bytes`](crate::machine::Machine::id_memory_bytes).
-    pub(crate) fn id_memory_bytes(&self) -> u64 {
-        self.idempotency.bytes() + self.group_states.excess_bytes() + self.excess_header_bytes(0)
+    /// Its part of [`Machine::id_memory`](crate::machine::Machine::id_memory).
+    pub(crate) fn id_memory(&self) -> IdMemory {
+        let excess_bytes = self.group_states.excess_bytes() + self.excess_header_bytes(0);
+        let all_state_bytes =
+            self.group_states.memory_bytes() + self.messages.header_changes_bytes() + self.schedules.bytes();
+        IdMemory {
+            id_bytes: self.idempotency.bytes() + excess_bytes,
+            state_bytes: all_state_bytes - excess_bytes,
+            producer_bytes: self.producer_bytes(),
+        }
     }
 
     /// The bytes of `bytes_max` that group states take from messages.

@@ -9,6 +9,7 @@ mod checkpoint;
 mod commands;
 mod copies;
 mod ends;
+mod forgetting;
 mod forwarding;
 mod group_modes;
 mod holds;
@@ -105,6 +106,7 @@ fn golden_files_are_all_checked_by_some_test() {
     known.extend(logs::NAMES.map(str::to_owned));
     known.extend(copies::NAMES.map(str::to_owned));
     known.extend(ends::NAMES.map(str::to_owned));
+    known.extend(forgetting::NAMES.map(str::to_owned));
     known.extend(forwarding::NAMES.map(str::to_owned));
     known.extend(parts::NAMES.map(str::to_owned));
     known.extend(standalone::NAMES.map(str::to_owned));

@@ -113,7 +113,7 @@ fn one_producer_too_many_makes_the_longest_idle_one_forgotten_but_none_that_may_
     driver.now_ms += 1;
     assert!(matches!(driver.one(produce(1, 2)), Reply::Sent(_)), "not idle any more");
     let busy = driver.one(produce(PRODUCERS + 1, 1));
-    assert!(matches!(busy, Reply::Rejected(Rejection::DedupFull(_))), "all are in use: {busy:?}");
+    assert!(matches!(busy, Reply::Rejected(Rejection::TooManyProducers(_))), "all are in use: {busy:?}");
     let Reply::Sent(again) = driver.one(produce(2, 1)) else { panic!("it was sent before") };
     assert!(again.repeated, "a producer whose first answer was lost still gets it");
     driver.now_ms += 120_000;

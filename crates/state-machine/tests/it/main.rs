@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod access;
+mod age;
 mod annotations;
 mod bindings;
 mod books;

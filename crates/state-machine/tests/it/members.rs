@@ -2,11 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use phalanx_state_machine::catalog::Catalog;
+use phalanx_state_machine::catalog::{Catalog, NODES_MAX};
 use phalanx_state_machine::command::{
-    Bootstrap, CommandKind, ConfirmGroup, GroupRow, JoinNode, NodeState, PlaceGroup, ReplicaRow, SetNode,
+    Bootstrap, CommandKind, ConfirmGroup, GroupRow, JoinNode, NodeState, PlaceGroup, RaiseLevel, ReplicaRow,
+    SetNode,
 };
-use phalanx_state_machine::feature_level::AUTO_BALANCE_LEVEL;
+use phalanx_state_machine::feature_level::{AUTO_BALANCE_LEVEL, FORGETTING_LEVEL};
 use phalanx_state_machine::ids::replica_slot;
 use phalanx_state_machine::invariants;
 use phalanx_state_machine::machine::MachineKind;
@@ -246,4 +247,25 @@ fn machines_are_stored_and_moves_are_taken_back_only_when_all_nodes_know_how() {
         let leaving: Vec<_> = catalog(&driver).group(1).unwrap().leaving.iter().map(|one| one.node).collect();
         assert_eq!(leaving, [if is_known { 4 } else { 3 }]);
     }
+}
+
+#[test]
+fn nodes_that_were_removed_never_keep_a_new_one_from_joining() {
+    let mut driver = started(plan(2));
+    let last = NODES_MAX as u64;
+    for node in 4..=last {
+        assert_eq!(driver.one(join(node, 1_000 + node, true)), Reply::Done);
+        assert_eq!(driver.one(set(node, NodeState::Removed)), Reply::Done);
+        let row = catalog(&driver).group(0).unwrap().clone();
+        let founders = row.replicas.iter().filter(|replica| replica.node <= 3);
+        let founders: Vec<_> = founders.map(|replica| (replica.replica, replica.node)).collect();
+        driver.one(place(&row, &founders));
+        confirm_all_groups(&mut driver);
+    }
+    assert!(matches!(driver.one(join(last + 1, 1, true)), Reply::Rejected(_)), "as older replicas do");
+    driver.one(CommandKind::RaiseLevel(RaiseLevel { level: FORGETTING_LEVEL }));
+    assert_eq!(driver.one(join(last + 1, 1, true)), Reply::Done);
+    assert_eq!((catalog(&driver).nodes().count(), catalog(&driver).node(4)), (NODES_MAX, None));
+    assert!(matches!(driver.one(join(4, 1_004, false)), Reply::Rejected(_)), "its old disk stays outside");
+    invariants::check(&driver.machine).unwrap();
 }

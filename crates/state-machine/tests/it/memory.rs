@@ -5,7 +5,7 @@
 //! that allocates and frees on its own thread reads its own bytes, whatever other tests do meanwhile.
 
 mod backlog;
-mod counting;
+pub mod counting;
 mod idle;
 mod ids;
 

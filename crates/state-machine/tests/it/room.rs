@@ -250,7 +250,7 @@ fn group_states_beyond_the_allowance_count_in_the_size_of_their_queue() {
 
     resize(&mut driver, 2 * MIB);
     granted(driver.one(send(id(2))));
-    driver.memory_bytes_max = MIB;
+    driver.memory_bytes_max = driver.machine.id_memory().state_bytes + MIB;
     refused(set_state(&mut driver, 260, 1), MEMORY);
     granted(set_state(&mut driver, 0, QUARTER_MIB));
     granted(set_state(&mut driver, 0, 0));

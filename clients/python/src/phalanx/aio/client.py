@@ -209,7 +209,7 @@ class Client(HoldCalls):
         """Sends a batch of 1 to 1,024 messages idempotently, with a producer id and number that you persist.
 
         Retrying the call, even from another process, does not send again. The queue remembers a producer
-        until it has been idle for 7 days.
+        until it has been idle for 7 days, or less if the nodes are short of memory.
 
         :param producer_id: 16 random bytes.
         :param number: 1 for the first batch, incremented after each confirmed batch.

@@ -113,8 +113,8 @@ fn node(page: &mut MetricsPage, state: &NodeState) {
     }
     page.gauge("phalanx_disk_low", "1 while messages are refused for want of disk space on this node.")
         .add(&[], u8::from(state.disk_monitor.is_low()));
-    page.gauge("phalanx_id_memory_bytes", "Remembered ids and group states in memory.")
-        .add(&[], state.used_id_memory_bytes());
+    page.gauge("phalanx_id_memory_bytes", "Remembered ids, producers and states in memory.")
+        .add(&[], state.used_id_memory().total_bytes());
     page.gauge("phalanx_checkpoint_bytes", "Checkpoint store on disk.")
         .add(&[], state.disk_monitor.checkpoint_bytes());
     page.counter(

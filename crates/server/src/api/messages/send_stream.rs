@@ -273,6 +273,7 @@ fn is_consumed(rejection: &Rejection) -> bool {
         | Rejection::Moved
         | Rejection::SequenceGap { .. }
         | Rejection::ProducerForgotten
+        | Rejection::TooManyProducers(_)
         | Rejection::ProducerFenced { .. }
         | Rejection::NotLatest { .. }
         | Rejection::HasSubscriptions

@@ -43,6 +43,7 @@ impl AdmissionClass {
                 | CommandKind::DropQueue(_)
                 | CommandKind::Purge(_)
                 | CommandKind::TrimTopic(_)
+                | CommandKind::Forget(_)
                 | CommandKind::Seek(_)
                 | CommandKind::Detach(_)
                 | CommandKind::SetWindow(_)

@@ -42,11 +42,15 @@ impl Queue {
             }
             added_bytes += bytes.saturating_sub(before.map_or(0, |before| before.bytes()));
         }
-        let excess_bytes = self.excess_header_bytes(added_bytes);
-        if added_bytes == 0 || excess_bytes == 0 {
+        if added_bytes == 0 {
             return Ok(());
         }
-        let Some(shortage) = room.shortage(excess_bytes, false) else { return Ok(()) };
+        let excess_bytes = self.excess_header_bytes(added_bytes);
+        let total_bytes = self.messages.header_changes_bytes() + added_bytes;
+        let shortage = if excess_bytes == 0 { None } else { room.shortage(excess_bytes, false) };
+        let Some(shortage) = shortage.or_else(|| room.memory_shortage(total_bytes, level)) else {
+            return Ok(());
+        };
         Err(Rejection::QueueFull(shortage.describe(
             "changed headers",
             format_args!("it keeps at most {HEADER_CHANGES_BYTES_ALLOWANCE} bytes of changed headers"),

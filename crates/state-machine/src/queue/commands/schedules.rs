@@ -21,7 +21,10 @@ use crate::command::{DropSchedule, NewMessage, PauseSchedule, PlanSchedule, PutS
 use crate::digest;
 use crate::ids::TimestampMs;
 use crate::invariants::ensure;
-use crate::limits::{COUNTER_END, NAME_BYTES_MAX, SCHEDULE_BYTES_MAX, SCHEDULE_REPEAT_MIN_MS, SCHEDULES_MAX};
+use crate::limits::{
+    COUNTER_END, NAME_BYTES_MAX, SCHEDULE_BYTES_MAX, SCHEDULE_OVERHEAD_BYTES, SCHEDULE_REPEAT_MIN_MS,
+    SCHEDULES_MAX,
+};
 use crate::machine::LoadError;
 use crate::queue::Queue;
 use crate::queue::collections::lazy::shared_default;
@@ -35,6 +38,8 @@ pub(in crate::queue) struct Schedules {
     by_name: BTreeMap<String, ScheduleRow>,
     due: BTreeSet<(TimestampMs, String)>,
     fired: BTreeSet<(TimestampMs, String)>,
+    /// The memory that all schedules count.
+    bytes: u64,
     /// Sum of the hashes of all schedules.
     hash_sum: u64,
     /// Names of the schedules that changed since the last checkpoint.
@@ -45,6 +50,10 @@ shared_default!(Schedules);
 
 fn hash(row: &ScheduleRow) -> u64 {
     digest::words(46, &[digest::bytes(&prost::Message::encode_to_vec(row))])
+}
+
+fn size(name: &str, message: &NewMessage) -> u64 {
+    SCHEDULE_OVERHEAD_BYTES + (name.len() + message.payload.len()) as u64
 }
 
 fn fired_key(row: &ScheduleRow) -> Option<(TimestampMs, String)> {
@@ -62,10 +71,15 @@ impl Schedules {
         self.hash_sum
     }
 
+    pub(in crate::queue) fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
     /// Inserts a schedule, replacing any with the same name.
     fn put(&mut self, row: ScheduleRow) {
         self.remove(&row.name);
         self.hash_sum = self.hash_sum.wrapping_add(hash(&row));
+        self.bytes += size(&row.name, &row.message);
         self.due.extend(due_key(&row));
         self.fired.extend(fired_key(&row));
         self.dirty.insert(row.name.clone());
@@ -75,6 +89,7 @@ impl Schedules {
     fn remove(&mut self, name: &str) {
         let Some(row) = self.by_name.remove(name) else { return };
         self.hash_sum = self.hash_sum.wrapping_sub(hash(&row));
+        self.bytes -= size(&row.name, &row.message);
         if let Some(key) = due_key(&row) {
             self.due.remove(&key);
         }
@@ -198,6 +213,14 @@ impl Queue {
         });
         if same.is_some() {
             return Reply::Done; // A retry must not move the next firing.
+        }
+        let old_bytes = known.map_or(0, |row| size(&row.name, &row.message));
+        let added_bytes = size(&put.name, &message).saturating_sub(old_bytes);
+        let room = self.room(now.memory_bytes_max);
+        if added_bytes > 0
+            && let Some(shortage) = room.memory_shortage(self.schedules.bytes + added_bytes, now.level)
+        {
+            return Reply::Rejected(Rejection::QueueFull(shortage.describe("schedules", format_args!(""))));
         }
         let (fired_total, skipped_total) = known.map_or((0, 0), |row| (row.fired_total, row.skipped_total));
         self.schedules.put(ScheduleRow {

@@ -52,7 +52,7 @@ impl Queue {
     /// Applies a `Send`, and delivers the new messages to the consumers that have capacity.
     pub(crate) fn send(&mut self, context: &mut ApplyContext<'_>, send: &Send) -> Reply {
         // A retry gets its remembered reply, and a producer sequence that is out of order gets a rejection.
-        if let Some(reply) = self.idempotency.reply_without_append(send, context.now_ms) {
+        if let Some(reply) = self.idempotency.reply_without_append(send, context.now()) {
             return reply;
         }
         let reply = match self.plan(send, context.now()) {
@@ -151,8 +151,8 @@ impl Queue {
 
     /// The reply to a retried transaction, or to one whose producer sequence is out of order; `None` for a
     /// new one.
-    pub(crate) fn reply_without_append(&self, key: &Send, now_ms: TimestampMs) -> Option<Reply> {
-        self.idempotency.reply_without_append(key, now_ms)
+    pub(crate) fn reply_without_append(&self, key: &Send, now: ApplyTime) -> Option<Reply> {
+        self.idempotency.reply_without_append(key, now)
     }
 
     /// Remembers the reply to a transaction, in case it is retried.

@@ -4,6 +4,7 @@
 //! code need not report its changes.
 
 use crate::ids::{Sequence, TimestampMs};
+use crate::memory_share::IdMemory;
 use crate::queue::Queue;
 
 /// A queue's part in the machine's totals and indexes.
@@ -18,12 +19,27 @@ pub(crate) struct Counts {
     pub(crate) fired_ms: Option<TimestampMs>,
     /// Payload bytes in memory.
     pub(crate) resident_bytes: u64,
-    /// See [`Queue::id_memory_bytes`].
-    pub(crate) id_memory_bytes: u64,
+    /// See [`Queue::producers_idle_since_ms`].
+    pub(crate) producers_idle_since_ms: Option<TimestampMs>,
+    /// See [`Queue::id_memory`].
+    pub(crate) id_memory: IdMemory,
     /// About how many rows the next checkpoint writes.
     pub(crate) dirty_rows: usize,
     /// About how many bytes it writes.
     pub(crate) dirty_bytes: u64,
+}
+
+/// [`Counts`] without the padding of its options. Those 32 bytes would put each queue into the allocator's
+/// next size class, which is 256 bytes larger.
+#[derive(Clone, Copy, Debug, Default)]
+struct PackedCounts {
+    digest: u64,
+    /// The four times, of which `Bookkeeping::has_time` says whether they are set.
+    times_ms: [TimestampMs; 4],
+    resident_bytes: u64,
+    id_memory: IdMemory,
+    dirty_rows: usize,
+    dirty_bytes: u64,
 }
 
 #[derive(Debug)]
@@ -31,7 +47,8 @@ pub(in crate::queue) struct Bookkeeping {
     /// Whether the machine recounts the queue at the end of this entry.
     is_touched: bool,
     /// The queue's contribution at the last recount.
-    counts: Counts,
+    counts: PackedCounts,
+    has_time: [bool; 4],
     /// Changed since the last checkpoint.
     is_dirty: bool,
     /// The checkpoint has rows of it.
@@ -45,7 +62,8 @@ impl Bookkeeping {
     pub(in crate::queue) fn new() -> Self {
         Self {
             is_touched: false,
-            counts: Counts::default(),
+            counts: PackedCounts::default(),
+            has_time: [false; 4],
             is_dirty: true,
             is_written: false,
             written_start_sequence: 1,
@@ -56,6 +74,31 @@ impl Bookkeeping {
     pub(in crate::queue) fn loaded(start_sequence: Sequence) -> Self {
         let written_start_sequence = start_sequence;
         Self { is_dirty: false, is_written: true, written_start_sequence, ..Self::new() }
+    }
+
+    fn counts(&self) -> Counts {
+        let PackedCounts { digest, times_ms, resident_bytes, id_memory, dirty_rows, dirty_bytes } =
+            self.counts;
+        let time = |position: usize| self.has_time[position].then_some(times_ms[position]);
+        Counts {
+            digest,
+            due_ms: time(0),
+            wall_due_ms: time(1),
+            fired_ms: time(2),
+            producers_idle_since_ms: time(3),
+            resident_bytes,
+            id_memory,
+            dirty_rows,
+            dirty_bytes,
+        }
+    }
+
+    fn set_counts(&mut self, counts: Counts) {
+        let Counts { digest, resident_bytes, id_memory, dirty_rows, dirty_bytes, .. } = counts;
+        let times = [counts.due_ms, counts.wall_due_ms, counts.fired_ms, counts.producers_idle_since_ms];
+        let times_ms = times.map(Option::unwrap_or_default);
+        self.has_time = times.map(|time| time.is_some());
+        self.counts = PackedCounts { digest, times_ms, resident_bytes, id_memory, dirty_rows, dirty_bytes };
     }
 
     pub(in crate::queue) fn is_written(&self) -> bool {
@@ -95,7 +138,7 @@ impl Queue {
 
     /// Its part in the machine's totals, as last counted.
     pub(crate) fn counts(&self) -> Counts {
-        self.bookkeeping.counts
+        self.bookkeeping.counts()
     }
 
     /// Recounts the queue, and returns its previous and its new counts. Unless `is_open`, it is frozen and
@@ -108,11 +151,14 @@ impl Queue {
             wall_due_ms: self.wall_due_ms().filter(|_| is_open),
             fired_ms: self.fired_ms().filter(|_| is_open),
             resident_bytes: self.resident_bytes(),
-            id_memory_bytes: self.id_memory_bytes(),
+            producers_idle_since_ms: self.producers_idle_since_ms().filter(|_| is_open),
+            id_memory: self.id_memory(),
             dirty_rows,
             dirty_bytes,
         };
         self.bookkeeping.is_touched = false;
-        (std::mem::replace(&mut self.bookkeeping.counts, counts), counts)
+        let before = self.bookkeeping.counts();
+        self.bookkeeping.set_counts(counts);
+        (before, counts)
     }
 }

@@ -57,8 +57,17 @@ fn excess_bytes(count: u64, bytes: u64) -> u64 {
         + bytes.saturating_sub(GROUP_STATES_BYTES_ALLOWANCE)
 }
 
+/// What so many states count in the node's memory.
+fn memory_bytes(count: u64, bytes: u64) -> u64 {
+    count * GROUP_STATE_OVERHEAD_BYTES + bytes
+}
+
 impl GroupStates {
-    /// What they count in the queue's size and in the node's memory.
+    pub(in crate::queue) fn memory_bytes(&self) -> u64 {
+        memory_bytes(self.by_key.len() as u64, self.bytes)
+    }
+
+    /// What they count in the queue's size.
     pub(in crate::queue) fn excess_bytes(&self) -> u64 {
         excess_bytes(self.by_key.len() as u64, self.bytes)
     }
@@ -125,7 +134,7 @@ impl GroupStates {
 
     /// What keeps these states from replacing the earlier ones. There is always room for states that do not
     /// grow. Messages take none of it, since a consumer may have to set a state before it removes one.
-    fn shortage(&self, updates: &GroupStateUpdates<'_>, room: MemoryQuota) -> Option<Shortage> {
+    fn shortage(&self, updates: &GroupStateUpdates<'_>, room: MemoryQuota, level: u32) -> Option<Shortage> {
         let before = (self.by_key.len() as u64, self.bytes);
         let (mut count, mut bytes) = before;
         for (key, state) in updates {
@@ -138,12 +147,13 @@ impl GroupStates {
             count -= 1;
             bytes -= size(key, &old.state);
         }
-        if count <= before.0.max(GROUP_STATES_ALLOWANCE)
-            && bytes <= before.1.max(GROUP_STATES_BYTES_ALLOWANCE)
-        {
+        if count <= before.0 && bytes <= before.1 {
             return None;
         }
-        room.shortage(excess_bytes(count, bytes), false)
+        let is_allowed = count <= before.0.max(GROUP_STATES_ALLOWANCE)
+            && bytes <= before.1.max(GROUP_STATES_BYTES_ALLOWANCE);
+        let shortage = if is_allowed { None } else { room.shortage(excess_bytes(count, bytes), false) };
+        shortage.or_else(|| room.memory_shortage(memory_bytes(count, bytes), level))
     }
 
     /// Bytes that a delivery of the group carries.
@@ -227,8 +237,9 @@ impl Queue {
         &self,
         updates: &GroupStateUpdates<'_>,
         room: MemoryQuota,
+        level: u32,
     ) -> Result<(), Rejection> {
-        let Some(shortage) = self.group_states.shortage(updates, room) else { return Ok(()) };
+        let Some(shortage) = self.group_states.shortage(updates, room, level) else { return Ok(()) };
         Err(Rejection::QueueFull(shortage.describe(
             "group states",
             format_args!(

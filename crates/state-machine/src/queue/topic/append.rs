@@ -10,6 +10,7 @@ use crate::limits::{
 use crate::queue::{ApplyContext, Queue, Routes};
 use crate::reply::{Appended, Rejection};
 use crate::rows::{AppendedBatchRow, RecordSpan};
+use crate::wall_clock::ApplyTime;
 
 /// The number of records in a batch that is well-formed.
 fn count_records(batch: &AppendBatch) -> Result<u32, Rejection> {
@@ -50,7 +51,7 @@ impl Queue {
         batch: &AppendBatch,
     ) -> Result<Appended, Rejection> {
         let record_count = count_records(batch)?;
-        if let Some(repeated) = self.earlier_append(batch, record_count, context.now_ms)? {
+        if let Some(repeated) = self.earlier_append(batch, record_count, context.now())? {
             return Ok(repeated);
         }
         let is_marker = batch.marker() != Marker::None;
@@ -150,10 +151,10 @@ impl Queue {
         &self,
         batch: &AppendBatch,
         record_count: u32,
-        now_ms: TimestampMs,
+        now: ApplyTime,
     ) -> Result<Option<Appended>, Rejection> {
         let Some(producer) = batch.producer else {
-            return batch.send.request.map_or(Ok(None), |id| self.idempotency.earlier_append(id, now_ms));
+            return batch.send.request.map_or(Ok(None), |id| self.idempotency.earlier_append(id, now.ms));
         };
         let empty = RecordLog::default();
         let log = self.record_log().unwrap_or(&empty);
@@ -169,7 +170,7 @@ impl Queue {
                 (None, _) => return log.transactions.check(producer.id, batch).map(|()| None),
             }
         }
-        log.producers.check(producer, record_count, batch.resumes_producer, now_ms)
+        log.producers.check(producer, record_count, batch.resumes_producer, now)
     }
 
     /// Checks what depends on the topic's state, and what a send does not have.

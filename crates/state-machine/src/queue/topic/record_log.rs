@@ -10,7 +10,7 @@ use super::transactions::LogTransactions;
 use crate::digest;
 use crate::ids::{Offset, Sequence, TimestampMs};
 use crate::invariants::ensure;
-use crate::limits::COUNTER_END;
+use crate::limits::{CONTINUATION_WAIT_MS, COUNTER_END, GATEWAY_PREFIX, PRODUCER_IDLE_MS};
 use crate::machine::LoadError;
 use crate::promotion::OFFSETS_SKIPPED;
 use crate::queue::Queue;
@@ -119,7 +119,7 @@ impl Queue {
         let settings = self.settings();
         let is_retained = settings.retain_ms != 0 || settings.retain_bytes != 0 || self.is_compact();
         // Gateways count on the offsets of their own topics.
-        let is_internal = self.full_name().1.starts_with(crate::limits::GATEWAY_PREFIX);
+        let is_internal = self.full_name().1.starts_with(GATEWAY_PREFIX);
         if is_internal || !(is_retained || self.record_log().is_some()) {
             return;
         }
@@ -168,8 +168,39 @@ impl Queue {
     /// Forgets idle producers of records, at most `budget`, and decrements it for each.
     pub(in crate::queue) fn forget_record_producers(&mut self, now_ms: TimestampMs, budget: &mut usize) {
         if let Some(log) = self.topic_mut().and_then(|topic| topic.log.as_mut()) {
-            log.producers.forget(now_ms, budget);
+            log.producers.forget(now_ms, PRODUCER_IDLE_MS, budget, |_| false);
         }
+    }
+
+    pub(in crate::queue) fn record_producer_bytes(&self) -> u64 {
+        self.record_log().map_or(0, |log| log.producers.usage().bytes)
+    }
+
+    /// When the longest idle producer of records last sent; `None` if none can be forgotten early. Kafka's
+    /// coordinator numbers its writes to detect a restore, and would take a forgotten producer for one.
+    pub(in crate::queue) fn record_producers_idle_since_ms(&self) -> Option<TimestampMs> {
+        let since_ms = self.record_log()?.producers.usage().idle_since_ms?;
+        (!self.full_name().1.starts_with(GATEWAY_PREFIX)).then_some(since_ms)
+    }
+
+    /// Like [`Self::forget_record_producers`], for a shorter idle time. A transaction may be open for longer
+    /// than that, and its producer must still be fenced, and have its retries recognised.
+    pub(in crate::queue) fn forget_record_producers_early(
+        &mut self,
+        now_ms: TimestampMs,
+        idle_ms: u64,
+        budget: &mut usize,
+    ) {
+        if self.record_producers_idle_since_ms().is_none() {
+            return;
+        }
+        let awaited = self.awaited_producer(now_ms);
+        let Some(RecordLog { row, producers, transactions }) = self.record_log_mut() else { return };
+        // The wait for the next part of a batch counts from its producer's activity. It must be neither cut
+        // short nor begun again.
+        row.continued_by = awaited;
+        let idle_ms = if awaited.is_some() { idle_ms.max(CONTINUATION_WAIT_MS) } else { idle_ms };
+        producers.forget(now_ms, idle_ms, budget, |id| transactions.open_of(id).is_some());
     }
 
     /// Loads a producer from the checkpoint.

@@ -14,19 +14,23 @@ use crate::digest;
 use crate::ids::TimestampMs;
 use crate::invariants::ensure;
 use crate::limits::{
-    BATCH_RECORDS_END, COUNTER_END, PRODUCER_BATCHES_MAX, PRODUCER_IDLE_MS, PRODUCERS_PER_QUEUE_MAX,
-    RECORD_NUMBERS, REQUEST_WINDOW_MS,
+    BATCH_RECORDS_END, COUNTER_END, PRODUCER_BATCHES_MAX, PRODUCER_BYTES, PRODUCER_IDLE_MS,
+    PRODUCER_RESULT_BYTES, PRODUCERS_PER_QUEUE_MAX, RECORD_NUMBERS,
 };
 use crate::machine::LoadError;
 use crate::queue::persist::rows::RowWriter;
+use crate::queue::producers::ProducerUsage;
 use crate::reply::{Appended, Rejection};
 use crate::rows::{AppendedBatchRow, RecordProducerRow, Table};
+use crate::wall_clock::ApplyTime;
 
 #[derive(Debug, Default)]
 pub(super) struct RecordProducers {
     by_id: BTreeMap<u64, RecordProducerRow>,
     /// The producers, by the time of their last batch.
     idle: BTreeSet<(TimestampMs, u64)>,
+    /// The memory that all producers count.
+    bytes: u64,
     pub(super) hash_sum: u64,
     /// Those that changed or were forgotten since the last checkpoint.
     dirty: BTreeSet<u64>,
@@ -37,6 +41,10 @@ fn hash(id: u64, producer: &RecordProducerRow) -> u64 {
 }
 
 impl RecordProducerRow {
+    fn bytes(&self) -> u64 {
+        PRODUCER_BYTES + PRODUCER_RESULT_BYTES * self.batches.len() as u64
+    }
+
     /// The number that its next record must have.
     pub(super) fn next_number(&self) -> u32 {
         ((u64::from(self.first_number) + self.record_count) % RECORD_NUMBERS) as u32
@@ -80,6 +88,11 @@ impl RecordProducers {
         self.by_id.keys().copied()
     }
 
+    pub(super) fn usage(&self) -> ProducerUsage {
+        let idle_since_ms = self.idle.first().map(|(active_ms, _)| *active_ms);
+        ProducerUsage { count: self.by_id.len(), bytes: self.bytes, idle_since_ms }
+    }
+
     /// Checks a batch against its producer. Returns `None` if it is the next one, and the original result if
     /// it is a retry.
     ///
@@ -90,13 +103,13 @@ impl RecordProducers {
         batch: ProducerSequence,
         record_count: u32,
         resumes: bool,
-        now_ms: TimestampMs,
+        now: ApplyTime,
     ) -> Result<Option<Appended>, Rejection> {
         let first = u64::from(batch.first);
         if first >= RECORD_NUMBERS {
             return Err(Rejection::Invalid(format!("numbers of records are below {RECORD_NUMBERS}")));
         }
-        match self.by_id.get(&batch.id).filter(|known| is_remembered(known, now_ms)) {
+        match self.by_id.get(&batch.id).filter(|known| is_remembered(known, now.ms)) {
             Some(known) if batch.epoch < known.epoch => Err(Rejection::ProducerFenced { epoch: known.epoch }),
             Some(known) if batch.epoch == known.epoch && known.has_no_records() => {
                 if first == 0 || resumes {
@@ -109,20 +122,8 @@ impl RecordProducers {
             Some(_) if first == 0 => Ok(None),
             Some(_) => Err(Rejection::SequenceGap { expected: 0 }),
             None if first != 0 && !resumes => Err(Rejection::ProducerForgotten),
-            None if self.has_room(batch.id, now_ms) => Ok(None),
-            None => Err(Rejection::DedupFull(format!(
-                "{PRODUCERS_PER_QUEUE_MAX} producers that sent within {REQUEST_WINDOW_MS} ms"
-            ))),
+            None => self.usage().check_room(now).map(|()| None).map_err(Rejection::TooManyProducers),
         }
-    }
-
-    /// Whether a producer can be added, at the cost of forgetting another one if necessary.
-    fn has_room(&self, id: u64, now_ms: TimestampMs) -> bool {
-        let is_idle =
-            |(active_ms, _): &(TimestampMs, u64)| now_ms.saturating_sub(*active_ms) >= REQUEST_WINDOW_MS;
-        self.by_id.len() < PRODUCERS_PER_QUEUE_MAX
-            || self.by_id.contains_key(&id)
-            || self.idle.first().is_some_and(is_idle)
     }
 
     /// Remembers a batch that [`Self::check`] let pass, and that was appended.
@@ -149,7 +150,7 @@ impl RecordProducers {
     /// forgotten: librdkafka gives the numbers of aborted records to new ones, which must not count as
     /// retries.
     pub(super) fn record_marker(&mut self, marker: ProducerSequence, transaction: u64, now_ms: TimestampMs) {
-        if !self.has_room(marker.id, now_ms) {
+        if !self.by_id.contains_key(&marker.id) && self.usage().is_at_limit(now_ms) {
             return;
         }
         let epoch = self.get(marker.id).map_or(0, |known| known.epoch).max(marker.epoch);
@@ -175,6 +176,7 @@ impl RecordProducers {
 
     fn insert(&mut self, id: u64, producer: RecordProducerRow) {
         self.hash_sum = self.hash_sum.wrapping_add(hash(id, &producer));
+        self.bytes += producer.bytes();
         self.idle.insert((producer.active_ms, id));
         self.by_id.insert(id, producer);
     }
@@ -182,6 +184,7 @@ impl RecordProducers {
     fn remove(&mut self, id: u64) -> Option<RecordProducerRow> {
         let producer = self.by_id.remove(&id)?;
         self.hash_sum = self.hash_sum.wrapping_sub(hash(id, &producer));
+        self.bytes -= producer.bytes();
         self.idle.remove(&(producer.active_ms, id));
         self.dirty.insert(id);
         Some(producer)
@@ -192,12 +195,23 @@ impl RecordProducers {
         self.idle.first().map(|(active_ms, _)| active_ms.saturating_add(PRODUCER_IDLE_MS))
     }
 
-    /// Forgets producers that were idle for too long, at most `budget`, and decrements it for each.
-    pub(super) fn forget(&mut self, now_ms: TimestampMs, budget: &mut usize) {
-        while *budget > 0 && self.due_ms().is_some_and(|due_ms| due_ms <= now_ms) {
-            let Some((_, id)) = self.idle.first().copied() else { break };
+    /// Forgets producers that have been idle for `idle_ms`, at most `budget`, and decrements it for each. One
+    /// that `is_busy` counts as active instead.
+    pub(super) fn forget(
+        &mut self,
+        now_ms: TimestampMs,
+        idle_ms: u64,
+        budget: &mut usize,
+        mut is_busy: impl FnMut(u64) -> bool,
+    ) {
+        while *budget > 0
+            && let Some((active_ms, id)) = self.idle.first().copied()
+            && active_ms.saturating_add(idle_ms) <= now_ms
+        {
             *budget -= 1;
-            self.remove(id);
+            if let Some(producer) = self.remove(id).filter(|_| is_busy(id)) {
+                self.insert(id, RecordProducerRow { active_ms: now_ms, ..producer });
+            }
         }
     }
 
@@ -235,7 +249,7 @@ impl RecordProducers {
         let mut expected = Self::default();
         self.by_id.iter().for_each(|(id, producer)| expected.insert(*id, producer.clone()));
         ensure(
-            (&expected.idle, expected.hash_sum) == (&self.idle, self.hash_sum),
+            (&expected.idle, expected.bytes, expected.hash_sum) == (&self.idle, self.bytes, self.hash_sum),
             "record producers are wrong",
         )
     }

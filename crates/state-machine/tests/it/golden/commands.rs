@@ -115,6 +115,7 @@ fn name(kind: &CommandKind) -> &'static str {
         | CommandKind::AssignSelected(_)
         | CommandKind::PullWaiting(_) => unreachable!("see `holds`"),
         CommandKind::EnqueueDue(_) => unreachable!("see `copies`"),
+        CommandKind::Forget(_) => unreachable!("see `forgetting`"),
         CommandKind::Mark(_) => "mark",
         CommandKind::Replay(_) => "replay",
         CommandKind::Transfer(transfer) if transfer.messages.iter().any(|one| one.times != 0) => {

@@ -79,12 +79,14 @@ fn a_queue_keeps_only_so_many_bytes_of_changed_headers() {
     let got = [world.receive_as(ANN, most()).unwrap(), world.receive_as(ANN, most()).unwrap()].concat();
     let items = got.iter().map(|one| with_header(item(Nack, one.token), "x", bytes)).collect();
     let settle = CommandKind::Settle(Settle { uid: UID, consumer: id(ANN), items });
-    for (memory_bytes_max, cause) in [(0, "it keeps at most 67108864 bytes"), (1, "limits.memory_bytes")] {
+    let bounds =
+        [(0, "it keeps at most 67108864 bytes"), (HEADER_CHANGES_BYTES_ALLOWANCE, "limits.memory_bytes")];
+    for (memory_bytes_max, cause) in bounds {
         world.driver.memory_bytes_max = memory_bytes_max;
         let reply = world.driver.one(settle.clone());
         assert!(matches!(reply, Reply::Rejected(Rejection::QueueFull(text)) if text.contains(cause)));
     }
-    world.driver.memory_bytes_max = 1 << 20;
+    world.driver.memory_bytes_max = HEADER_CHANGES_BYTES_ALLOWANCE + (1 << 20);
     assert!(matches!(world.driver.one(settle), Reply::Settled { .. }));
 }
 

@@ -3,13 +3,14 @@
 
 use bytes::Bytes;
 use phalanx_state_machine::command::{
-    Attach, CommandKind, DeliveryOptions, DropQueue, Inbox, NewMessage, Purge, PutQueue, QueueKind,
+    Attach, CommandKind, DeliveryOptions, DropQueue, Forget, Inbox, NewMessage, Purge, PutQueue, QueueKind,
     QueueSettings, Receive, Send, Settle, SettleAction, SettleItem, Source, TermStart, TokenRange,
     Transaction, Transfer, TransferMessage,
 };
 use phalanx_state_machine::machine::MachineKind;
 use phalanx_state_machine::reply::Reply;
 
+use crate::age::calls;
 use crate::support::{Driver, ENQUEUE_WHEN_DUE, Rng, enqueue_due, id, with_header};
 use crate::wild;
 
@@ -92,12 +93,24 @@ impl Workload {
             // The copy must refuse the same calls for want of memory.
             self.driver.memory_bytes_max = if self.driver.index % 7 == 3 { 64 } else { u64::MAX };
             let uid = *self.random.pick(&[QUEUE, SUBSCRIPTION, OTHER_QUEUE]);
-            let commands = (0..=self.random.below(4)).map(|_| self.command(uid)).collect();
+            let mut commands: Vec<_> = (0..=self.random.below(4)).map(|_| self.command(uid)).collect();
+            commands.extend(self.coming_or_going_producer());
             for reply in self.driver.apply(commands).replies {
                 if let Reply::Received { deliveries, .. } = reply {
                     self.leases.extend(deliveries.iter().map(|delivery| (uid, delivery.token)));
                 }
             }
+        }
+    }
+
+    /// The copy must forget the same producers, although it has neither the other queues nor the command.
+    fn coming_or_going_producer(&self) -> Option<CommandKind> {
+        let number = self.driver.index;
+        match number % 16 {
+            0 => Some(calls::produce(QUEUE, id(number), 1)),
+            4 => Some(calls::append(TOPIC, calls::batch(number, 0))),
+            8 => Some(CommandKind::Forget(Forget { producer_idle_ms: 2_000, deleted_kept_ms: 0 })),
+            _ => None,
         }
     }
 

@@ -151,7 +151,7 @@ fn no_producer_is_forgotten_for_another_while_it_may_repeat_its_first_batch() {
     for some in ids.chunks(APPEND_BATCHES_MAX) {
         driver.one(command(some.iter().map(|id| by(*id, 0, &[1])).collect()));
     }
-    assert!(matches!(append(&mut driver, by(u64::MAX, 0, &[1])), Err(Rejection::DedupFull(_))));
+    assert!(matches!(append(&mut driver, by(u64::MAX, 0, &[1])), Err(Rejection::TooManyProducers(_))));
     driver.now_ms += REQUEST_WINDOW_MS;
     append(&mut driver, by(u64::MAX, 0, &[1])).unwrap();
     assert_eq!(append(&mut driver, by(0, 1, &[1])), Err(Rejection::ProducerForgotten));

@@ -19,14 +19,18 @@ use phalanx_canary::Canary;
 use crate::command::{Receive, Send};
 use crate::feature_level::{ID_MEMORY_LEVEL, RECEIVER_OPTIONS_LEVEL};
 use crate::ids::{Id128, Offset, TimestampMs, Token};
-use crate::limits::{DEDUP_IDS_ALLOWANCE, FORGET_PER_ENTRY_MAX, RECEIVE_WINDOW_MAX_MS, REQUEST_WINDOW_MS};
+use crate::limits::{
+    DEDUP_IDS_ALLOWANCE, FORGET_PER_ENTRY_MAX, PRODUCER_IDLE_MS, RECEIVE_WINDOW_MAX_MS, REQUEST_WINDOW_MS,
+};
 use crate::queue::ApplyContext;
 use crate::queue::collections::lazy::shared_default;
 use crate::queue::collections::seq_map::CHUNK;
+use crate::queue::producers::ProducerUsage;
 use crate::queue::room::MemoryQuota;
 use crate::queue::store::messages::Messages;
 use crate::reply::{Appended, Rejection, Reply, Sent};
 use crate::rows::{IdWindowItem, SendResultRow};
+use crate::wall_clock::ApplyTime;
 use admission::{DEDUP_IDS, REQUESTS, request_count};
 use id_window::IdWindow;
 use producers::{Producers, RecordedResult};
@@ -83,17 +87,31 @@ impl Idempotency {
         self.producers.by_id.len() as u64
     }
 
-    /// The reply to a retried send, or to one with an invalid id or producer sequence. `None` if the send is
-    /// new.
-    pub(in crate::queue) fn reply_without_append(&self, send: &Send, now_ms: TimestampMs) -> Option<Reply> {
+    pub(in crate::queue) fn producer_usage(&self) -> ProducerUsage {
+        self.producers.usage()
+    }
+
+    /// Evicts the producers that have been idle for `idle_ms`, at most `budget`, and decrements it for each.
+    pub(in crate::queue) fn forget_producers(
+        &mut self,
+        now_ms: TimestampMs,
+        idle_ms: u64,
+        budget: &mut usize,
+    ) {
+        self.producers.forget(now_ms, idle_ms, budget);
+    }
+
+    /// The reply to a retried send, to one with an invalid id or producer sequence, or to a new producer that
+    /// finds no room. `None` if the send is to be planned.
+    pub(in crate::queue) fn reply_without_append(&self, send: &Send, now: ApplyTime) -> Option<Reply> {
         let zero = Some(Id128 { hi: 0, lo: 0 });
         if send.producer == zero || send.request == zero {
             return Some(Reply::Rejected(Rejection::Invalid("an id of zero is no identity".into())));
         }
         if let Some(producer) = send.producer {
-            return self.producers.check_sequence(producer, send.producer_sequence, now_ms).err();
+            return self.producers.check_sequence(producer, send.producer_sequence, now).err();
         }
-        let before = self.send_requests.get(send.request?, now_ms)?;
+        let before = self.send_requests.get(send.request?, now.ms)?;
         Some(before.repeated_reply())
     }
 
@@ -249,7 +267,7 @@ impl Idempotency {
         self.forget_dedup(messages, now_ms, budget);
         self.send_requests.forget(now_ms, budget);
         self.receive_requests.forget(now_ms, budget);
-        self.producers.forget(now_ms, budget);
+        self.forget_producers(now_ms, PRODUCER_IDLE_MS, budget);
     }
 
     /// Frees a small part of the memory during teardown. Returns `false` if nothing is left.

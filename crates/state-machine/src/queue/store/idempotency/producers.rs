@@ -10,11 +10,18 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use prost::Message as _;
+
 use crate::digest;
 use crate::ids::{Id128, TimestampMs};
-use crate::limits::{PRODUCER_IDLE_MS, PRODUCER_RESULTS_MAX, PRODUCERS_PER_QUEUE_MAX, REQUEST_WINDOW_MS};
+use crate::limits::{
+    PRODUCER_BYTES, PRODUCER_DETAILS_BYTES, PRODUCER_IDLE_MS, PRODUCER_RESULT_BYTES, PRODUCER_RESULTS_MAX,
+    PRODUCERS_PER_QUEUE_MAX,
+};
+use crate::queue::producers::ProducerUsage;
 use crate::reply::{Rejection, Reply, Sent};
 use crate::rows::SendResultRow;
+use crate::wall_clock::ApplyTime;
 
 /// The number of results in one checkpoint row (a *run*). Run `r` has the sequences from
 /// `r * RESULTS_PER_ROW` on.
@@ -75,6 +82,14 @@ impl RecordedResult {
             Self::Other(row) => row.hash(),
         }
     }
+
+    /// The memory that it counts as the result of a producer.
+    fn bytes(&self) -> u64 {
+        match self {
+            Self::Sent(..) => PRODUCER_RESULT_BYTES,
+            Self::Other(row) => PRODUCER_RESULT_BYTES + PRODUCER_DETAILS_BYTES + row.encoded_len() as u64,
+        }
+    }
 }
 
 #[derive(Debug, Default)]
@@ -106,6 +121,10 @@ impl Producer {
         outcome.map_or(Reply::Rejected(Rejection::Duplicate), RecordedResult::repeated_reply)
     }
 
+    fn bytes(&self) -> u64 {
+        PRODUCER_BYTES + self.results.iter().map(RecordedResult::bytes).sum::<u64>()
+    }
+
     fn head_hash(&self, id: Id128) -> u64 {
         digest::words(4, &[id.hi, id.lo, self.last, self.active_ms])
     }
@@ -120,6 +139,8 @@ pub(super) struct Producers {
     pub(super) by_id: BTreeMap<Id128, Producer>,
     /// The producers by the time of their last send, which is their eviction order.
     idle: BTreeSet<(TimestampMs, Id128)>,
+    /// The memory that all producers count.
+    bytes: u64,
     pub(super) hash_sum: u64,
     pub(super) dirty: Vec<Id128>,
     /// Evicted producers whose rows the next checkpoint must delete, with their run numbers.
@@ -135,19 +156,22 @@ impl Producers {
         }
     }
 
+    pub(super) fn usage(&self) -> ProducerUsage {
+        let idle_since_ms = self.idle.first().map(|(active_ms, _)| *active_ms);
+        ProducerUsage { count: self.by_id.len(), bytes: self.bytes, idle_since_ms }
+    }
+
     /// Checks a producer's sequence. `Ok` if the send is new and in order. Otherwise the reply: its
     /// remembered result, or a rejection.
-    pub(super) fn check_sequence(&self, id: Id128, sequence: u64, now_ms: TimestampMs) -> Result<(), Reply> {
+    pub(super) fn check_sequence(&self, id: Id128, sequence: u64, now: ApplyTime) -> Result<(), Reply> {
         let invalid = |text: &str| Err(Reply::Rejected(Rejection::Invalid(text.into())));
         if sequence == 0 {
             return invalid("producer sequence must be at least 1");
         }
-        let Some(producer) = self.remembered(id, now_ms) else {
+        let Some(producer) = self.remembered(id, now.ms) else {
+            let no_room = |text| Reply::Rejected(Rejection::TooManyProducers(text));
             return match sequence {
-                1 if self.has_room(id, now_ms) => Ok(()),
-                1 => Err(Reply::Rejected(Rejection::DedupFull(format!(
-                    "{PRODUCERS_PER_QUEUE_MAX} producers that sent within {REQUEST_WINDOW_MS} ms"
-                )))),
+                1 => self.usage().check_room(now).map_err(no_room),
                 _ => Err(Reply::Rejected(Rejection::ProducerForgotten)),
             };
         };
@@ -174,15 +198,6 @@ impl Producers {
         (now_ms.saturating_sub(producer.active_ms) < PRODUCER_IDLE_MS).then_some(producer)
     }
 
-    /// Whether a producer can be added, if necessary by evicting one that has been idle for too long to
-    /// retry.
-    fn has_room(&self, id: Id128, now_ms: TimestampMs) -> bool {
-        let idle = |active_ms: TimestampMs| now_ms.saturating_sub(active_ms) >= REQUEST_WINDOW_MS;
-        self.by_id.len() < PRODUCERS_PER_QUEUE_MAX
-            || self.by_id.contains_key(&id)
-            || self.idle.first().is_some_and(|(active_ms, _)| idle(*active_ms))
-    }
-
     /// Records the result of a sequence that [`Self::check_sequence`] accepted.
     pub(super) fn record(&mut self, id: Id128, sequence: u64, outcome: RecordedResult, now_ms: TimestampMs) {
         if sequence == 1 {
@@ -194,6 +209,7 @@ impl Producers {
             }
             let producer = Producer { active_ms: now_ms, ..Producer::default() };
             self.hash_sum = self.hash_sum.wrapping_add(producer.head_hash(id));
+            self.bytes += producer.bytes();
             self.idle.insert((now_ms, id));
             self.by_id.insert(id, producer);
         }
@@ -204,26 +220,31 @@ impl Producers {
             self.idle.insert((now_ms, id));
             producer.active_ms = now_ms;
         }
+        // The oldest result goes first, because one more than the maximum would double the buffer.
+        let oldest = producer.first_result();
+        if producer.results.len() as u64 >= PRODUCER_RESULTS_MAX
+            && let Some(evicted) = producer.results.pop_front()
+        {
+            self.hash_sum = self.hash_sum.wrapping_sub(Producer::result_hash(id, oldest, &evicted));
+            self.bytes -= evicted.bytes();
+        }
         producer.last = sequence;
         self.hash_sum = self.hash_sum.wrapping_add(producer.head_hash(id));
         self.hash_sum = self.hash_sum.wrapping_add(Producer::result_hash(id, sequence, &outcome));
+        self.bytes += outcome.bytes();
         producer.results.push_back(outcome);
-        if producer.results.len() as u64 > PRODUCER_RESULTS_MAX {
-            let oldest = producer.first_result();
-            if let Some(outcome) = producer.results.pop_front() {
-                self.hash_sum = self.hash_sum.wrapping_sub(Producer::result_hash(id, oldest, &outcome));
-            }
-        }
         if !producer.in_dirty_list {
             producer.in_dirty_list = true;
             self.dirty.push(id);
         }
     }
 
-    /// Evicts producers that were idle for too long, at most `budget`, and decrements it for each.
-    pub(super) fn forget(&mut self, now_ms: TimestampMs, budget: &mut usize) {
-        while *budget > 0 && self.due_ms().is_some_and(|due| due <= now_ms) {
-            let Some((_, id)) = self.idle.first().copied() else { break };
+    /// Evicts producers that have been idle for `idle_ms`, at most `budget`, and decrements it for each.
+    pub(super) fn forget(&mut self, now_ms: TimestampMs, idle_ms: u64, budget: &mut usize) {
+        while *budget > 0
+            && let Some((active_ms, id)) = self.idle.first().copied()
+            && active_ms.saturating_add(idle_ms) <= now_ms
+        {
             *budget -= 1;
             self.remove(id);
         }
@@ -238,6 +259,7 @@ impl Producers {
         let Some(producer) = self.by_id.remove(&id) else { return };
         self.idle.remove(&(producer.active_ms, id));
         self.hash_sum = self.hash_sum.wrapping_sub(Self::hash(id, &producer));
+        self.bytes -= producer.bytes();
         if producer.written {
             self.removed.push((id, producer.rows));
         }
@@ -250,6 +272,7 @@ impl Producers {
 
     /// Adds a producer from a checkpoint.
     pub(super) fn load(&mut self, id: Id128, producer: Producer) {
+        self.bytes += producer.bytes();
         self.idle.insert((producer.active_ms, id));
         self.hash_sum = self.hash_sum.wrapping_add(Self::hash(id, &producer));
         self.by_id.insert(id, producer);
@@ -266,7 +289,7 @@ impl Producers {
     pub(super) fn check(&self) -> Result<(), String> {
         let sum =
             self.by_id.iter().fold(0_u64, |sum, (id, producer)| sum.wrapping_add(Self::hash(*id, producer)));
-        if sum != self.hash_sum {
+        if sum != self.hash_sum || self.by_id.values().map(Producer::bytes).sum::<u64>() != self.bytes {
             return Err("sum of producers is wrong".into());
         }
         let idle: BTreeSet<_> = self.by_id.iter().map(|(id, producer)| (producer.active_ms, *id)).collect();
