@@ -7,6 +7,7 @@
 mod barrier;
 pub(crate) mod commits;
 pub(crate) mod consumers;
+mod deleted_topics;
 mod embedded;
 mod group;
 mod groups;
@@ -163,6 +164,7 @@ async fn coordinate(gateway: &GatewayState) -> Result<(), Error> {
         () = coordinator.keep_time(gateway) => Ok(()),
         () = coordinator.finish_transactions(gateway) => Ok(()),
         () = Box::pin(coordinator.end_orphans(gateway)) => Ok(()),
+        () = Box::pin(coordinator.forget_deleted_topics(gateway)) => Ok(()),
         () = Box::pin(coordinator.answer_peers(gateway)) => Ok(()),
         () = coordinator.sample_lag(gateway) => Ok(()),
         () = crate::share::maintain(gateway, &coordinator) => Ok(()),

@@ -1,5 +1,5 @@
 //! Lets an idempotent producer resume in a partition that has no state for it, because the partition was
-//! recreated or the producer has not used it for a week. librdkafka would otherwise fail with a fatal error.
+//! recreated or has forgotten the idle producer. librdkafka would otherwise fail with a fatal error.
 //!
 //! Kafka accepts any batch of an unknown producer, even one that has overtaken a rejected batch. Here the
 //! batch is rejected once, with a retriable error. Clients retry their oldest batch first, and only that

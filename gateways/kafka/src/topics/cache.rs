@@ -104,6 +104,7 @@ impl RecordTable for TopicCache {
     }
 
     fn remove(&mut self, key: &str) {
+        self.names.remove(key);
         self.forget(key);
     }
 }
@@ -111,6 +112,15 @@ impl RecordTable for TopicCache {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_name_of_a_deleted_topic_gives_up_its_place() {
+        let mut cache = TopicCache::new();
+        cache.names.note("deleted");
+        cache.names.note("kept");
+        RecordTable::remove(&mut cache, "deleted");
+        assert_eq!(cache.names.len(), 1);
+    }
 
     async fn list_in(time: Duration) -> Shards {
         tokio::time::sleep(time).await;

@@ -45,6 +45,16 @@ impl TopicNames {
         }
     }
 
+    /// Without this, deleted topics would use up the places, and new ones would go unnoted.
+    pub(super) fn remove(&self, name: &str) {
+        self.by_hash.write().remove(&name_hash(uuid_of(name, 0)));
+    }
+
+    #[cfg(test)]
+    pub(super) fn len(&self) -> usize {
+        self.by_hash.read().len()
+    }
+
     pub(super) fn replace<'a>(&self, all: impl Iterator<Item = &'a KafkaTopic>) {
         *self.by_hash.write() = all.map(|topic| (name_hash(topic.uuid), topic.name.clone())).collect();
     }
@@ -63,7 +73,7 @@ impl Topics {
         let similar: Vec<String> =
             self.cache.names.by_hash.read().values().filter(collides).cloned().collect();
         for other in similar {
-            // The cache still has the names of deleted topics.
+            // The cache also has the names of native topics, and of those that are being deleted.
             if self.read_row(&other).await?.is_some_and(|(row, _)| !row.deleting) {
                 let message = format!("Topic '{name}' collides with existing topic: {other}");
                 return Err(Refusal::new(ErrorCode::InvalidTopic, message));

@@ -201,6 +201,30 @@ async fn a_restarted_static_member_brings_its_own_client_id_and_topics() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_group_with_members_lets_the_offsets_of_a_deleted_topic_expire() {
+    let (fixture, _) = Fixture::start(&[]).await;
+    let mut client = fixture.configured(r#"{"offsets_retention_ms": 1}"#).connect();
+    let mut member = TestConsumer::new("a");
+    member.0.subscribed_topic_names = Some(vec!["other".into()]);
+    member.beat(&mut client).await.unwrap();
+    assert_eq!(member.commit(&mut client).await, ErrorCode::None);
+    // Retention goes by the clock of the machine.
+    std::thread::sleep(Duration::from_millis(2));
+    for is_deleted in [false, true] {
+        if is_deleted {
+            client.recreate().await;
+        }
+        for _ in 0..20 {
+            sleep(Duration::from_secs(10)).await;
+            member.beat(&mut client).await.unwrap();
+        }
+        let journal = fixture.native.log("~gateway.kafka.coordinator").fetch(0, 0).await.unwrap();
+        let row = journal.messages.iter().rfind(|row| row.message.group == "offset/g/t/0");
+        assert_eq!(row.is_none_or(|row| row.message.body.is_empty()), is_deleted);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_group_with_members_keeps_the_offsets_of_a_topic_that_it_does_not_read() {
     let (fixture, _) = Fixture::start(&[]).await;
     let mut client = fixture.configured(r#"{"offsets_retention_ms": 1}"#).connect();
