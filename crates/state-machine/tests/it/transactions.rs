@@ -10,7 +10,9 @@ use phalanx_state_machine::command::{
     SettleItem, Source, Tick, TokenRange, Transaction,
 };
 use phalanx_state_machine::invariants;
-use phalanx_state_machine::limits::{GROUP_STATE_BYTES_MAX, GROUP_STATES_BYTES_ALLOWANCE};
+use phalanx_state_machine::limits::{
+    GROUP_STATE_BYTES_MAX, GROUP_STATE_OVERHEAD_BYTES, GROUP_STATES_BYTES_ALLOWANCE,
+};
 use phalanx_state_machine::machine::{MachineKind, PeekQuery, PeekedMessage};
 use phalanx_state_machine::reply::{Payload, Rejection, Reply};
 
@@ -365,11 +367,11 @@ fn only_a_transaction_keeps_the_state_of_a_group_and_no_more_than_it_may() {
 #[test]
 fn states_of_groups_have_a_bound_that_holds_for_all_parts_of_a_transaction_and_never_for_less() {
     let mut world = World::new(1);
-    // Nothing is free beyond the allowance.
-    world.driver.memory_bytes_max = 1;
     let group = |number: u64| Bytes::from(number.to_string());
     let state = |byte: u8| Bytes::from(vec![byte; GROUP_STATE_BYTES_MAX]);
     let most = GROUP_STATES_BYTES_ALLOWANCE / GROUP_STATE_BYTES_MAX as u64 - 1;
+    // Nothing is free beyond the allowance.
+    world.driver.memory_bytes_max = GROUP_STATES_BYTES_ALLOWANCE + most * GROUP_STATE_OVERHEAD_BYTES;
     let mut request = 0;
     // Takes the next two messages, one for each consumer, and sets the states of their groups.
     let mut keep = |world: &mut World, groups: [u64; 2], states: [Bytes; 2]| {

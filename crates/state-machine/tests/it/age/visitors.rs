@@ -18,6 +18,8 @@ use super::sources;
 use crate::{policies, records};
 
 const PARTITIONS: usize = 8;
+/// The producer id under which Kafka's coordinator numbers its rows.
+const COORDINATOR_ID: u64 = 1;
 const ALL_VISITORS: [fn(&mut Visit<'_>); 8] =
     [native, rabbitmq, sqs_and_sns, kafka, pubsub, service_bus, operator, sources::visit];
 
@@ -199,7 +201,8 @@ fn kafka(visit: &mut Visit<'_>) {
         let row = AppendBatch {
             send: Send { messages: vec![message(&format!("group-{number}"))], ..Send::default() },
             contents: vec![MessageRecords { count: 1, deletes_key, ..MessageRecords::default() }],
-            ..batch(idempotent, deletes_key.into())
+            resumes_producer: true,
+            ..batch(COORDINATOR_ID, 2 * *number as u32 + u32::from(deletes_key))
         };
         cluster.call(append(residents.coordinator, row));
     }
