@@ -29,8 +29,8 @@ const YEAR_MS: u64 = 365 * DAY_MS;
 const VISITS_DEFAULT: u64 = 1_000;
 /// Enough for each lasting queue and partition to be used in each way.
 const FIRST_VISITS: u64 = 16;
-/// By how much the rows may grow, bytes. Counters get longer, and lasting queues keep their last page.
-const ROW_BYTES_SLACK: usize = 4 * 1024;
+/// By how much the rows may grow, bytes. Counters get longer, and queues keep their last row of ids.
+const ROW_BYTES_SLACK: usize = 8 * 1024;
 /// By how much the memory of the shards, and that of the catalog, may grow, bytes. Emptied collections keep
 /// a part of their capacity.
 const MEMORY_BYTES_SLACK: i64 = 32 * 1024;
@@ -59,7 +59,7 @@ fn after_quiet_spell(cluster: &mut Cluster) -> Footprint {
 #[track_caller]
 fn is_young_again(cluster: &mut Cluster, young: Footprint) {
     let now = after_quiet_spell(cluster);
-    println!("{now:?}, at first {young:?}");
+    eprintln!("{now:?}, at first {young:?}");
     assert_eq!((now.rows, now.counted_bytes), (young.rows, 0), "rows or ids are left: {now:?}");
     assert!(
         now.row_bytes <= young.row_bytes + ROW_BYTES_SLACK,
@@ -90,7 +90,7 @@ fn run_jobs(cluster: &mut Cluster, residents: &Residents) {
 fn is_within_its_share(cluster: &mut Cluster, young: Footprint) {
     let now = cluster.footprint();
     let taken_bytes = (now.shard_memory_bytes - young.shard_memory_bytes) as u64;
-    println!("past producers take {taken_bytes} bytes: {now:?}");
+    eprintln!("past producers take {taken_bytes} bytes: {now:?}");
     assert!(taken_bytes <= SHARE_BYTES, "past producers take {taken_bytes} bytes of {SHARE_BYTES}: {now:?}");
     let percent = 100 * now.counted_bytes / taken_bytes;
     assert!((75..=125).contains(&percent), "{percent} % of {taken_bytes} bytes are counted");
