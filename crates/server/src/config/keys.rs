@@ -104,6 +104,8 @@ pub const KEYS: &[Key<'static>] = &[
     key("limits.throttle_replays", ValueKind::Boolean),
     key("limits.producer_idle_seconds", ValueKind::Number),
     key("limits.deleted_books_seconds", ValueKind::Number),
+    key("limits.slow_sync_ms", ValueKind::Number),
+    key("limits.slow_round_trip_ms", ValueKind::Number),
     key("metrics.queues_max", ValueKind::Number),
     key("traces.endpoint", ValueKind::Text),
 ];

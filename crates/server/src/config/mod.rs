@@ -39,6 +39,8 @@ pub const NODES_MAX: usize = 7;
 pub const SHARDS_MAX: u64 = 256;
 /// The default and the maximum of `limits.producer_idle_seconds`.
 const PRODUCER_IDLE_SECONDS_MAX: u64 = PRODUCER_IDLE_MS / 1000;
+/// The maximum of `limits.slow_sync_ms` and `limits.slow_round_trip_ms`. What takes longer hangs.
+const SLOW_MS_MAX: u64 = 5_000;
 /// The default and the maximum of `limits.deleted_books_seconds`.
 const DELETED_BOOKS_SECONDS_MAX: u64 = DELETED_BOOKS_KEPT_MS / 1000;
 
@@ -358,6 +360,10 @@ pub struct Limits {
     pub producer_idle_seconds: u64,
     /// `limits.deleted_books_seconds`: how long the books of a deleted queue are kept.
     pub deleted_books_seconds: u64,
+    /// `limits.slow_sync_ms`: the disk counts as slow if all recent writes to the log took this long.
+    pub slow_sync_ms: u64,
+    /// `limits.slow_round_trip_ms`: a link counts as slow if all recent round trips took this long.
+    pub slow_round_trip_ms: u64,
 }
 
 impl Default for Limits {
@@ -374,6 +380,9 @@ impl Default for Limits {
             throttle_replays: false,
             producer_idle_seconds: PRODUCER_IDLE_SECONDS_MAX,
             deleted_books_seconds: DELETED_BOOKS_SECONDS_MAX,
+            // A busy hard disk stays below the first, and a link between neighbouring regions below the second.
+            slow_sync_ms: 200,
+            slow_round_trip_ms: 150,
         }
     }
 }

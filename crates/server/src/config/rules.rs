@@ -7,7 +7,7 @@ use std::net::IpAddr;
 use super::memory::BUDGET_BYTES_MIN;
 use super::{
     DELETED_BOOKS_SECONDS_MAX, GRPC_MESSAGE_BYTES_MAX, NODES_MAX, NodeConfig, PRODUCER_IDLE_SECONDS_MAX,
-    SHARDS_MAX, console,
+    SHARDS_MAX, SLOW_MS_MAX, console,
 };
 
 /// The maximum of `node.id`.
@@ -284,11 +284,11 @@ fn check_times(config: &NodeConfig) -> Result<(), ConfigError> {
     let times = [
         ("limits.producer_idle_seconds", config.limits.producer_idle_seconds, PRODUCER_IDLE_SECONDS_MAX),
         ("limits.deleted_books_seconds", config.limits.deleted_books_seconds, DELETED_BOOKS_SECONDS_MAX),
+        ("limits.slow_sync_ms", config.limits.slow_sync_ms, SLOW_MS_MAX),
+        ("limits.slow_round_trip_ms", config.limits.slow_round_trip_ms, SLOW_MS_MAX),
     ];
-    times.into_iter().try_for_each(|(key, seconds, seconds_max)| {
-        require((1..=seconds_max).contains(&seconds), key, || {
-            format!("{key} is {seconds}, must be 1 to {seconds_max}")
-        })
+    times.into_iter().try_for_each(|(key, time, time_max)| {
+        require((1..=time_max).contains(&time), key, || format!("{key} is {time}, must be 1 to {time_max}"))
     })
 }
 

@@ -97,6 +97,20 @@ mod tests {
     }
 
     #[test]
+    fn a_checkpoint_may_take_longer_on_a_disk_with_slow_syncs() {
+        let mut watch = DiskWatch::default();
+        let sample = DiskSample {
+            is_checkpoint_due: true,
+            sync_time: Duration::from_secs(2),
+            ..DiskSample::default()
+        };
+        watch.observe(sample, 2 * CHECKPOINT_STALL_MAX);
+        assert_eq!(watch.state(), DiskState::Works);
+        watch.observe(sample, 2 * CHECKPOINT_STALL_MAX);
+        assert_eq!(watch.state(), DiskState::CheckpointsHang);
+    }
+
+    #[test]
     fn a_store_that_hung_is_trusted_only_after_it_has_worked_for_a_while() {
         let states = states([0; 11].into_iter().chain(1..=11));
         assert_eq!(states[9..11], [DiskState::Works, DiskState::CheckpointsHang]);

@@ -19,7 +19,6 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use phalanx_canary::Canary;
 use phalanx_proto::health::{ConditionKind, NodeCondition};
-use phalanx_raft::Groups;
 use phalanx_state_machine::ids::{NodeId, RaftGroupId, ReplicaId};
 
 use crate::auth::access::AccessControl;
@@ -31,6 +30,7 @@ use crate::replica::reported_conditions::ReportedConditions;
 use disk_watch::{DiskSample, DiskState, DiskWatch};
 use lag::{Lag, LagWatch};
 pub use replica_conditions::has_leader;
+pub use slowness::SlownessWatch;
 
 /// Derives the node's health conditions from its disk, its peers and its replicas.
 pub struct NodeHealth {
@@ -38,7 +38,7 @@ pub struct NodeHealth {
     pub reported: Arc<ReportedConditions>,
     node: NodeId,
     peers: Arc<Peers>,
-    groups: Arc<Groups>,
+    slowness: SlownessWatch,
     disk_monitor: Arc<DiskMonitor>,
     access: Arc<AccessControl>,
     tls: Option<Arc<Tls>>,
@@ -62,13 +62,13 @@ impl NodeHealth {
     pub fn new(
         node: NodeId,
         peers: Arc<Peers>,
-        groups: Arc<Groups>,
+        slowness: SlownessWatch,
         disk_monitor: Arc<DiskMonitor>,
         access: Arc<AccessControl>,
         tls: Option<Arc<Tls>>,
         reported: Arc<ReportedConditions>,
     ) -> Self {
-        Self { reported, node, peers, groups, disk_monitor, access, tls, history: Mutex::default() }
+        Self { reported, node, peers, slowness, disk_monitor, access, tls, history: Mutex::default() }
     }
 
     /// Records that the node has opened its replicas, and applied what was committed before its start.
@@ -105,7 +105,7 @@ impl NodeHealth {
     /// that the caller intended to sleep since the last call. Elapsed time is not used, so that a suspended
     /// process does not blame its disk.
     pub fn observe(&self, replicas: &[Arc<Replica>], is_log_stalled: bool, pause: Duration) {
-        let sync_time = self.groups.usual_sync_time();
+        let sync_time = self.slowness.usual_sync_time();
         let mut sample = DiskSample { is_log_stalled, sync_time, ..DiskSample::default() };
         let mut history = self.history.lock();
         let mut lags = std::mem::take(&mut history.lags);
@@ -182,11 +182,11 @@ impl NodeHealth {
         let is_left_out = broken_link.is_some() && lacks_a_leader;
         let hung_disk = self.history.lock().disk.condition();
         let of_node = [
-            hung_disk.or_else(|| self.slow_disk_condition()),
+            hung_disk.or_else(|| self.slowness.disk_condition()),
             network,
             broken_link,
             is_left_out.then(|| NodeCondition::of_node(ConditionKind::LeaderUnreached)),
-            self.slow_link_condition(),
+            self.slowness.link_condition(&self.peers),
             self.space_condition(),
             clock.and_then(|clock| NodeCondition::of_clock(clock.ahead_ms)),
             self.issuer_condition(),

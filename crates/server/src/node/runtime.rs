@@ -29,7 +29,7 @@ use crate::auth::caller::Listener;
 use crate::config::NodeConfig;
 use crate::control::replica_manager::{self, HostedReplica, OpenReplicaError, ReplicaManager};
 use crate::control::{catalog_reconciler, live_move, placement, queue_balancer, replica_tasks};
-use crate::health::NodeHealth;
+use crate::health::{NodeHealth, SlownessWatch};
 use crate::identity::Identity;
 use crate::identity::standby::StandbyFile;
 use crate::identity::store::IdentityStore;
@@ -400,7 +400,7 @@ async fn open_catalog(
         health: NodeHealth::new(
             identity.node,
             Arc::clone(&manager.peers),
-            Arc::clone(&manager.groups),
+            SlownessWatch::new(Arc::clone(&manager.groups), &config.limits),
             Arc::clone(&disk_monitor),
             Arc::clone(&platform.access),
             platform.tls.clone(),

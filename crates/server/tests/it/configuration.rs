@@ -119,6 +119,7 @@ fn each_rule_refuses_what_it_is_for() {
     refused(&[("PHALANX_LIMITS_CONNECTIONS", "0")], "limits.connections");
     refused(&[("PHALANX_LIMITS_STREAMS", "0")], "limits.streams");
     refused(&[("PHALANX_LIMITS_PRODUCER_IDLE_SECONDS", "0")], "limits.producer_idle_seconds");
+    refused(&[("PHALANX_LIMITS_SLOW_SYNC_MS", "0")], "limits.slow_sync_ms");
     refused(&[("PHALANX_LIMITS_DELETED_BOOKS_SECONDS", "86401")], "limits.deleted_books_seconds");
     refused(&[("PHALANX_METRICS_QUEUES_MAX", "10001")], "metrics.queues_max");
 }
