@@ -358,12 +358,14 @@ impl Cluster {
 
     /// Waits until some running node leads the group with a quorum.
     pub fn leader(&self, group: u64) -> u64 {
-        eventually("a leader", || {
-            let up = self.nodes.iter().filter(|node| node.running.is_some());
-            let opened =
-                up.filter_map(|node| self.running(node.id).groups.get(group).map(|group| (node.id, group)));
-            opened.into_iter().find(|(_, group)| group.leadership().borrow().is_leader).map(|(id, _)| id)
-        })
+        eventually("a leader", || self.current_leader(group))
+    }
+
+    fn current_leader(&self, group: u64) -> Option<u64> {
+        let up = self.nodes.iter().filter(|node| node.running.is_some());
+        let opened =
+            up.filter_map(|node| self.running(node.id).groups.get(group).map(|group| (node.id, group)));
+        opened.into_iter().find(|(_, group)| group.leadership().borrow().is_leader).map(|(id, _)| id)
     }
 
     /// Proposes the same request, wherever the leader is, until it is answered.
@@ -414,26 +416,29 @@ impl Cluster {
 
     /// Sends messages from many tasks at once; each is acknowledged.
     pub fn send_many(&self, group: u64, tasks: usize, count: usize, body: &[u8]) {
-        let leader = self.group(self.leader(group), group);
-        let task = |_| {
-            let leader = Arc::clone(&leader);
-            let sends: Vec<_> = (0..count).map(|_| self.new_send(body)).collect();
-            async move {
-                for send in &sends {
-                    // Refused for too much in flight: nothing was written, so try again.
-                    let reply = loop {
-                        match propose_once(&leader, send).await {
-                            Err(ProposeError::Overloaded { retry_after, .. }) => {
-                                tokio::time::sleep(retry_after).await
-                            }
-                            other => break other,
-                        }
-                    };
-                    assert!(matches!(reply, Ok(Reply::Sent(_))), "{reply:?}");
-                }
+        let task = |_| async {
+            for _ in 0..count {
+                let reply = self.propose_async(group, &self.new_send(body)).await;
+                assert!(matches!(reply, Reply::Sent(_)), "{reply:?}");
             }
         };
         self.block_on(futures::future::join_all((0..tasks).map(task)));
+    }
+
+    /// Like [`Self::propose`], without blocking other tasks. A busy machine can cost a leader its quorum at
+    /// any time, so the request goes to whichever replica leads. Its id makes a retry harmless.
+    async fn propose_async(&self, group: u64, command: &CommandKind) -> Reply {
+        let started = Instant::now();
+        loop {
+            if let Some(leader) = self.current_leader(group) {
+                match propose_once(&self.group(leader, group), command).await {
+                    Ok(reply) => return reply,
+                    Err(error) => assert!(error.is_retryable(), "{error}"),
+                }
+            }
+            assert!(started.elapsed() < PATIENCE, "waited in vain for: an answer");
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
     }
 
     /// Writes a checkpoint on a node.

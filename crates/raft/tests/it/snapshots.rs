@@ -139,8 +139,11 @@ fn a_log_near_its_budget_is_relieved_by_checkpoints() {
     cluster.send(2, 3, b"old");
     cluster.send_many(1, 32, sends / 32, &body);
     for group in cluster.groups.clone() {
-        let status = cluster.agree(group);
-        assert!(status.purged > 0, "{status:?}");
+        cluster.agree(group);
     }
+    // Four budgets have passed through a majority of the logs, so those have purged both groups.
+    let has_purged = |id: &u64| cluster.groups.iter().all(|group| cluster.status(*id, *group).purged > 0);
+    eventually("Raft knows of the purges", || ((1..=3).filter(has_purged).count() >= 2).then_some(()));
+    assert!((1..=3).all(|id| cluster.sent_total(id, 1) == sends as u64));
     cluster.no_fatal();
 }
