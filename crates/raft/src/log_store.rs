@@ -13,13 +13,12 @@ use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, Range, RangeBounds};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::Stream;
 use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
 use openraft::{OptionalSend, RaftTypeConfig};
-use phalanx_storage::wal::{DurableCallback, LogEntry, Wal};
+use phalanx_storage::wal::{DurableCallback, LogEntry, LogPosition, Wal};
 use tokio::sync::oneshot;
 
 use crate::blocking;
@@ -50,8 +49,6 @@ pub(crate) struct LogStore {
     append_bytes_max: usize,
     /// Entries that openraft expects, but that cannot be sent to a follower.
     unreadable: Arc<UnreadableEntries>,
-    /// Whether the Raft task is blocked until its vote is durable.
-    is_saving_vote: Arc<AtomicBool>,
     on_fatal: Arc<dyn Fn(FatalError) + Send + Sync>,
 }
 
@@ -68,33 +65,21 @@ impl LogStore {
         append_bytes_max: usize,
         on_fatal: Arc<dyn Fn(FatalError) + Send + Sync>,
     ) -> Self {
-        Self {
-            wal,
-            executor,
-            group,
-            replica,
-            append_bytes_max,
-            unreadable: Arc::default(),
-            is_saving_vote: Arc::default(),
-            on_fatal,
-        }
+        Self { wal, executor, group, replica, append_bytes_max, unreadable: Arc::default(), on_fatal }
     }
 
     pub(crate) fn unreadable(&self) -> &Arc<UnreadableEntries> {
         &self.unreadable
     }
 
-    /// Breaks a deadlock on a full WAL by purging up to `upto` directly. The Raft task cannot purge while it
-    /// waits for its vote, the vote is queued behind entries, and those wait for the space that the purge
-    /// would free. The caller must keep asking openraft for the same purge until openraft has done it too.
-    pub(crate) fn purge_if_vote_waits(&self, upto: u64) {
-        if !self.is_saving_vote.load(Ordering::Relaxed) || !self.wal.is_full() {
-            return;
-        }
-        let is_purged = self.wal.state(self.group).purged.is_some_and(|(_, purged)| purged >= upto);
-        if !is_purged && let Some(term) = self.wal.term_of(self.group, upto) {
-            self.unreadable.note_purge_ahead(upto);
-            self.wal.purge(self.group, (term, upto), self.report_failure("purge"));
+    /// Purges a full WAL up to `upto` directly. The Raft task may be unable to: its vote, or another command
+    /// before the purge, waits for entries, and those wait for the space that the purge would free. The caller
+    /// must keep asking openraft for the same purge until openraft has done it too.
+    pub(crate) fn purge_if_full(&self, upto: LogPosition) {
+        let is_purged = self.wal.state(self.group).purged.is_some_and(|(_, purged)| purged >= upto.1);
+        if self.wal.is_full() && !is_purged {
+            self.unreadable.note_purge_ahead(upto.1);
+            self.wal.purge(self.group, upto, self.report_failure("purge"));
         }
     }
 
@@ -275,10 +260,7 @@ impl RaftLogStorage<Types> for LogStore {
             let _ = done.send(result);
         });
         self.wal.save_vote(self.group, encode_vote(vote, self.replica), done);
-        self.is_saving_vote.store(true, Ordering::Relaxed);
-        let saved = saved.await;
-        self.is_saving_vote.store(false, Ordering::Relaxed);
-        match saved {
+        match saved.await {
             Ok(result) => result.map_err(io_error),
             Err(_) => Err(io::Error::other("the log was closed before the vote was saved")),
         }
@@ -377,18 +359,14 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn entries_purged_for_a_waiting_vote_are_unreadable_until_openraft_purges_them() {
+    async fn entries_purged_from_a_full_log_are_unreadable_until_openraft_purges_them() {
         let mut log = purged_log(32 * 1024, Arc::default());
+        log.purge_if_full((1, 7));
+        assert_eq!(indexes_from(&mut log, 6).await, [6, 7, 8], "a log with space is left to openraft");
+
         let entry = |index| LogEntry { index, term: 1, body: vec![0; 16 * 1024].into() };
         log.wal.append(3, (10..100).map(entry).collect(), Box::new(drop)).unwrap();
-        log.purge_if_vote_waits(7);
-        assert_eq!(indexes_from(&mut log, 6).await, [6, 7, 8], "a full log alone is no reason");
-
-        let mut voter = log.clone();
-        let vote = Vote::new(2, 7);
-        let mut saving = std::pin::pin!(voter.save_vote(&vote));
-        assert!(futures::poll!(&mut saving).is_pending());
-        log.purge_if_vote_waits(7);
+        log.purge_if_full((1, 7));
         assert_eq!(log.wal.state(3).purged, Some((1, 7)));
         assert!(log.unreadable.contains(6) && log.unreadable.contains(7) && !log.unreadable.contains(8));
 

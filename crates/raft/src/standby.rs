@@ -132,7 +132,7 @@ impl Group {
             let logged = self.context.wal.state(self.id()).last.map(|(term, index)| log_id(term, index));
             let previous = logged.max(self.store().read(|state| state.applied)).as_ref().map(wire::encode_id);
             entries.retain(|entry| previous.is_none_or(|previous| entry.index > previous.index));
-            if !entries.is_empty() && self.context.wal.is_full() {
+            if !entries.is_empty() && !self.context.wal.takes_entries_of(self.id()) {
                 return Err(failed("the log is full"));
             }
             self.context.check_entries(&entries).map_err(failed)?;

@@ -6,7 +6,8 @@
 //! immediately.
 //!
 //! Invariant: the log is purged at most up to the second-newest checkpoint, so that the log after it survives
-//! in case the newest is corrupt.
+//! in case the newest is corrupt. This task never waits long for the Raft task, which may itself be waiting
+//! for the space that a checkpoint and a purge free.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +16,7 @@ use openraft::async_runtime::watch::WatchReceiver as _;
 use phalanx_state_machine::feature_level::{ADOPTED_SEGMENTS_LEVEL, VALUE_LOG_LEVEL};
 use phalanx_state_machine::machine::Machine;
 use phalanx_storage::checkpoint::VALUE_FILE_BYTES;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use super::schedule::UnwrittenChanges;
 use crate::blocking;
@@ -28,6 +29,8 @@ use crate::runtime::until_tick_after;
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// How often a sleeping group without work checks, unless [`notify_sleeping_groups`] prompts it earlier.
 const ASLEEP_CHECK_INTERVAL: Duration = Duration::from_secs(10);
+/// How long a request may wait for room in the queue of the Raft task. Later checks repeat what matters.
+const REQUEST_TIMEOUT: Duration = CHECK_INTERVAL;
 
 /// The index of the last applied entry, and when this task first saw it.
 struct SeenEntry {
@@ -60,7 +63,7 @@ pub(crate) async fn run(group: Arc<Group>) {
         if is_pinning || is_due(&group, last_checkpoint, &mut last_entry) {
             last_checkpoint = Instant::now();
             // Corruption does not end this task: checkpoints resume once the replica is repaired.
-            if let Err(error) = checkpoint(&group, is_pinning).await
+            if let Err(error) = checkpoint(&group, is_pinning && can_purge_further(&group)).await
                 && !matches!(error, phalanx_storage::Error::Corrupt { .. })
                 && group.store().checkpoint().breakage().is_none()
                 && !group.stop.is_cancelled()
@@ -130,6 +133,12 @@ fn pinned_index(group: &Group) -> Option<u64> {
     oldest.or_else(|| wal.retire_through(group.id()))
 }
 
+/// Whether another checkpoint of the same entries would let the log be purged further.
+fn can_purge_further(group: &Group) -> bool {
+    let store = group.store().checkpoint();
+    store.previous().map(|fields| fields.index) != store.durable().map(|fields| fields.index)
+}
+
 /// Whether entries were applied since the last checkpoint, and the schedule asks for a new one.
 fn is_due(group: &Group, last: Instant, last_entry: &mut SeenEntry) -> bool {
     let store = group.store();
@@ -165,11 +174,16 @@ pub(crate) async fn checkpoint(group: &Group, force: bool) -> Result<(), phalanx
 /// Raft has stopped; the checkpoint is still valid.
 pub(crate) async fn announce(group: &Group) -> bool {
     group.store().announce_checkpoint();
-    let triggered = group.raft().trigger().snapshot().await;
-    if let Err(error) = &triggered {
-        tracing::debug!(group_id = group.id(), %error, "a stopped group was not told of its checkpoint");
-    }
-    triggered.is_ok()
+    ask_for_snapshot(group).await
+}
+
+/// Returns false if Raft has stopped.
+async fn ask_for_snapshot(group: &Group) -> bool {
+    let Ok(Err(error)) = timeout(REQUEST_TIMEOUT, group.raft().trigger().snapshot()).await else {
+        return true;
+    };
+    tracing::debug!(group_id = group.id(), %error, "a stopped group was not told of its checkpoint");
+    false
 }
 
 /// Purges the log as far as is safe, but keeps recent entries for lagging followers if space allows.
@@ -184,25 +198,34 @@ async fn purge(group: &Group) {
     let safe = if pinned_index(group).is_some() { previous.index } else { previous.index.min(kept) };
     // A replica that is receiving a snapshot needs the entries after it. But the WAL's budget has priority if
     // those entries are what keeps the WAL above it.
-    let pressure = group.context.wal.pressure();
-    let is_over_budget = pressure.is_some_and(|pressure| pressure.used_bytes > pressure.budget_bytes);
+    let wal = &group.context.wal;
+    let is_over_budget =
+        wal.is_full() || wal.pressure().is_some_and(|pressure| pressure.used_bytes > pressure.budget_bytes);
     let held = group.store().checkpoint().copies().holds.lowest();
     let held = held.filter(|held| !is_over_budget || pinned_index(group) <= Some(*held));
     let upto = safe.min(held.unwrap_or(u64::MAX));
     if upto <= purged {
         return;
     }
-    group.log.purge_if_vote_waits(upto);
+    // After a snapshot, the checkpoint is of an entry that the log never had.
+    let term = if upto == previous.index { Some(previous.term) } else { wal.term_of(group.id(), upto) };
+    if let Some(term) = term {
+        group.log.purge_if_full((term, upto));
+    }
+    // openraft purges only up to the last checkpoint that it knows of, and may have missed an announcement.
+    if metrics.snapshot.is_none_or(|known| known.index < upto) {
+        announce(group).await;
+    }
     ask_for_purge(group, upto).await;
 }
 
 async fn ask_for_purge(group: &Group, upto: u64) {
-    if let Err(error) = group.raft().trigger().purge_log(upto).await {
+    if let Ok(Err(error)) = timeout(REQUEST_TIMEOUT, group.raft().trigger().purge_log(upto)).await {
         tracing::debug!(group_id = group.id(), %error, "a stopped group keeps its log");
     }
 }
 
-/// Makes openraft catch up with a purge that bypassed it (see `LogStore::purge_if_vote_waits`). Returns
+/// Makes openraft catch up with a purge that bypassed it (see `LogStore::purge_if_full`). Returns
 /// whether to check again.
 async fn replay_purge(group: &Group) -> bool {
     let unreadable = group.log.unreadable();
@@ -212,8 +235,8 @@ async fn replay_purge(group: &Group) -> bool {
         unreadable.note_known_purge(known.index);
         return true;
     }
-    // openraft purges only up to the last checkpoint that it knows of. An error means that it has stopped.
-    let _ = group.raft().trigger().snapshot().await;
+    // openraft purges only up to the last checkpoint that it knows of.
+    ask_for_snapshot(group).await;
     ask_for_purge(group, upto).await;
     true
 }

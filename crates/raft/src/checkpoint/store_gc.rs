@@ -1,11 +1,12 @@
 //! The node's background task for the shared checkpoint store. It deletes the rows of destroyed replicas, and
 //! compacts a store that is many times larger than its live rows, both in bounded steps while the groups keep
-//! running. It also logs a warning while the WAL is full.
+//! running. It also logs a warning while the WAL is full, and shrinks it to its budget after a burst.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use phalanx_storage::checkpoint::maintain;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::blocking;
@@ -20,13 +21,21 @@ const STEP_PAUSE: Duration = Duration::from_millis(20);
 const FAILED_PAUSE: Duration = Duration::from_secs(30);
 /// The number of checks between two warnings that the WAL is full.
 const CHECKS_PER_WARNING: u32 = 10;
+/// How long the WAL must have been without pressure before it gives back the files beyond its budget.
+const SHRINK_AFTER: Duration = Duration::from_secs(5);
 /// Rows deleted in one step.
 const STEP_ROWS: usize = 5_000;
 
 /// Runs until `stop`, or until the store has failed permanently, which is reported as fatal.
 pub(crate) async fn run(context: Arc<NodeContext>, stop: CancellationToken) {
     let mut full_checks = 0;
+    let mut calm_since = Instant::now();
     loop {
+        if context.wal.pressure().is_some() || !context.wal.exceeds_budget() {
+            calm_since = Instant::now();
+        } else if calm_since.elapsed() >= SHRINK_AFTER {
+            shrink_log(&context).await;
+        }
         full_checks = if context.wal.is_full() { full_checks + 1 } else { 0 };
         if full_checks % CHECKS_PER_WARNING == 2 {
             warn_log_is_full(&context);
@@ -54,6 +63,14 @@ pub(crate) async fn run(context: Arc<NodeContext>, stop: CancellationToken) {
             () = stop.cancelled() => return,
             () = sleep_about(pause) => {}
         }
+    }
+}
+
+async fn shrink_log(context: &NodeContext) {
+    let wal = Arc::clone(&context.wal);
+    // If the log has failed, its committer reports that.
+    if let Ok(Err(error)) = blocking::run(&context.executor, move || wal.shrink_step()).await {
+        tracing::debug!(%error, "the log keeps a file beyond its budget for now");
     }
 }
 

@@ -140,7 +140,7 @@ impl CopyReceiver {
             }
             let is_busy = applied < self.appended
                 || Instant::now() < self.next_append_at
-                || self.store.copies().wal.is_full();
+                || !self.store.copies().wal.takes_entries_of(follower.group.id());
             if is_busy || !self.append_next(follower, applied, work.committed).await? {
                 tokio::time::sleep(WORK_PAUSE).await;
             }

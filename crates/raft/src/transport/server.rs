@@ -103,7 +103,8 @@ impl PeerService {
         appends: impl Stream<Item = v1::Append> + Send + 'static,
     ) -> Result<AppendResponses, Status> {
         let group = self.replica(RpcRoute::decode(peer)?)?;
-        let results = group.raft().stream_append(decode_appends(appends, Arc::clone(&group.context)));
+        let results =
+            group.raft().stream_append(decode_appends(appends, Arc::clone(&group.context), group.id()));
         let responses = results.map(|result| Ok(wire::encode_append_result(&result.map_err(stopped)?)));
         Ok(responses.boxed())
     }
@@ -157,9 +158,9 @@ async fn first_message<T>(requests: &mut Streaming<T>) -> Result<Option<T>, Stat
 
 /// Waits until the WAL has space for entries, and returns false on a timeout. The entries wait here instead
 /// of in the group's Raft task, which can then still handle other requests.
-async fn wait_for_log_space(wal: &Wal) -> bool {
+async fn wait_for_log_space(wal: &Wal, group: u64) -> bool {
     for _ in 0..LOG_SPACE_CHECKS_MAX {
-        if !wal.is_full() {
+        if wal.takes_entries_of(group) {
             return true;
         }
         tokio::time::sleep(LOG_SPACE_PAUSE).await;
@@ -171,12 +172,13 @@ async fn wait_for_log_space(wal: &Wal) -> bool {
 fn decode_appends(
     appends: impl Stream<Item = v1::Append> + Send + 'static,
     context: Arc<NodeContext>,
+    group: u64,
 ) -> impl Stream<Item = AppendEntriesRequest<Types>> + Send {
-    futures::stream::unfold((Box::pin(appends), context), |(mut appends, context)| async move {
+    futures::stream::unfold((Box::pin(appends), context), move |(mut appends, context)| async move {
         let append = appends.next().await?;
         let fits = context.check_entries(&append.entries);
         match fits.and_then(|()| wire::decode_append(append).map_err(|error| error.to_string())) {
-            Ok(append) if append.entries.is_empty() || wait_for_log_space(&context.wal).await => {
+            Ok(append) if append.entries.is_empty() || wait_for_log_space(&context.wal, group).await => {
                 Some((append, (appends, context)))
             }
             Ok(_) => None,

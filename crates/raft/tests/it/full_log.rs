@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use phalanx_raft::RaftOptions;
-use phalanx_storage::wal::WalOptions;
+use phalanx_storage::wal::{LogEntry, Wal, WalOptions};
 
 use crate::cluster::{Cluster, eventually, replica_of};
 use crate::copies::{options, small_log, was_called};
@@ -76,5 +76,31 @@ fn a_follower_catches_up_although_its_vote_waits_behind_entries_that_find_no_spa
             .then_some(())
     });
     drop(wal);
+    assert_catches_up(&mut cluster, follower);
+}
+
+/// Fills a log with entries that no other replica has, as a leader without a quorum does. They are too many to
+/// be moved, and cannot be purged.
+fn fill_with_uncommitted_entries(wal: &Wal) {
+    let (term, last) = wal.state(1).last.expect("it has entries");
+    let body = wal.read(1, last..last + 1, usize::MAX).expect("its last entry").remove(0).body;
+    for index in (last + 1..).take_while(|_| !wal.is_full()) {
+        wal.append(1, vec![LogEntry { index, term, body: body.clone() }], Box::new(drop)).expect("append");
+        eventually("it is written", || (wal.is_idle() || wal.is_full()).then_some(()));
+    }
+}
+
+#[test]
+fn a_follower_catches_up_although_its_log_is_full_of_entries_that_the_leader_replaces() {
+    let mut cluster = Cluster::start_with(1, options(), small_log());
+    cluster.send(1, 1, &BODY);
+    cluster.agree(1);
+    let follower = cluster.others(cluster.leader(1))[0];
+    cluster.stop(follower);
+    change_leader(&cluster, follower);
+    cluster.send(1, 3, b"in the new term");
+    cluster.boot_empty(follower);
+    fill_with_uncommitted_entries(&cluster.wal_of(follower));
+    cluster.open(follower, 1, replica_of(1, follower)).expect("open");
     assert_catches_up(&mut cluster, follower);
 }

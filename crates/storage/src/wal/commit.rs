@@ -17,7 +17,7 @@ use super::batch::BatchKind;
 use super::committer::{Committer, InFlight};
 use super::log_state::{LogState, Segment};
 use super::shared::{LogAction, LogOperation, LogSpace};
-use super::slots::{RESERVE_CONTROL, RESERVE_ENTRIES, Slots};
+use super::slots::{RESERVE_ENTRIES, Slots};
 use super::types::LogPressure;
 use crate::error::Error;
 use crate::fail_point::{FailPoint, WriteKind, WriteStep};
@@ -79,7 +79,7 @@ impl Wal {
         Ok(())
     }
 
-    /// Writes purges, checkpoint numbers and eligible votes ahead of entries for which there is no space.
+    /// Writes the control records that need not wait ahead of entries for which there is no space.
     fn write_urgent(&self, committer: &mut Committer) -> Result<(), Error> {
         let mut urgent = committer.take_urgent();
         // The cursor refers to the backlog's first operation, so set it aside while another queue is written.
@@ -104,6 +104,9 @@ impl Wal {
         // If there is no next segment, entries must leave the end of this one to control records. Otherwise
         // the purge that would free a segment could not be written.
         let free_bytes = |committer: &Committer, for_entries: bool| {
+            if for_entries && committer.log_state.is_in_reserve() {
+                return 0;
+            }
             let near_end =
                 committer.free_bytes() < committer.control_reserve_bytes() + committer.batch_bytes_max;
             let reserved_bytes = if for_entries && near_end && !self.can_rotate(committer) {
@@ -119,8 +122,12 @@ impl Wal {
         // Up to two rotations: a head written by recovery may fill half a segment, and then the following
         // segment is needed immediately.
         for _ in 0..2 {
-            if committer.first_record_bytes(queue) > free_bytes(committer, is_append) {
-                self.rotate(committer, if is_append { RESERVE_ENTRIES } else { RESERVE_CONTROL })?;
+            if committer.first_record_bytes(queue) <= free_bytes(committer, is_append) {
+                break;
+            }
+            match is_append {
+                true => self.rotate_for_entries(committer, queue)?,
+                false => self.rotate_for_control(committer, queue)?,
             }
         }
         committer.build_data_batch(queue, free_bytes(committer, true));
@@ -140,26 +147,36 @@ impl Wal {
     /// created.
     pub(super) fn can_rotate(&self, committer: &Committer) -> bool {
         let slots = self.slots.lock();
-        let left = (slots.free.len() + committer.log_state.dead_count()).checked_sub(1);
+        let left = (slots.free.len() + committer.log_state.freed_by_next_head()).checked_sub(1);
         let has_free = !slots.free.is_empty() && left.is_some_and(|left| left >= RESERVE_ENTRIES);
         has_free || (slots.may_grow() && !slots.is_disk_full)
     }
 
     /// Starts a new segment by writing and syncing its head. Leaves `reserve` other slots free.
     pub(super) fn rotate(&self, committer: &mut Committer, reserve: usize) -> Result<(), Error> {
-        let slot = self.take_slot(committer, reserve)?;
+        let slot = self.take_slot(committer, reserve, self.options.segments_max())?;
+        self.write_head(committer, slot)
+    }
+
+    pub(super) fn write_head(&self, committer: &mut Committer, slot: u32) -> Result<(), Error> {
         let incarnation = committer.begin_head();
         committer.finish_head(slot, incarnation);
         self.sync_in_flight(committer)
     }
 
-    /// Takes a free slot for the next segment, creating files as needed to leave `reserve` other slots free.
-    pub(super) fn take_slot(&self, committer: &Committer, reserve: usize) -> Result<u32, Error> {
+    /// Takes a free slot for the next segment, and leaves `reserve` other slots free. Creates files as needed,
+    /// until there are `files_max`.
+    pub(super) fn take_slot(
+        &self,
+        committer: &Committer,
+        reserve: usize,
+        files_max: usize,
+    ) -> Result<u32, Error> {
         let mut slots = self.slots.lock();
         // The new head will free the dead segments, so they count towards the reserve.
-        let freed = committer.log_state.dead_count();
+        let freed = committer.log_state.freed_by_next_head();
         while slots.free.is_empty() || slots.free.len() - 1 + freed < reserve {
-            if !slots.may_grow() {
+            if slots.in_service() >= files_max {
                 return Err(Error::DiskFull { path: self.dir.clone() });
             }
             slots.create_now()?;
@@ -238,12 +255,13 @@ impl Wal {
     /// freed.
     fn activate_segment(&self, committer: &mut Committer, slot: u32, incarnation: u64, extent: u64) {
         let number = committer.next_batch_number - 1;
-        let dead = committer.log_state.dead_count();
+        let kept = committer.log_state.kept_by_next_head();
+        let segments = &mut committer.log_state.segments;
         let mut slots = self.slots.lock();
-        for segment in committer.log_state.segments.drain(..dead) {
-            slots.free.push_back(segment.slot);
-        }
-        let segment = Segment::new(slot, incarnation, extent, number);
+        slots.free.extend(segments.drain(kept.end..).map(|segment| segment.slot));
+        slots.free.extend(segments.drain(..kept.start).map(|segment| segment.slot));
+        let mut segment = Segment::new(slot, incarnation, extent, number);
+        segment.is_reserve = std::mem::take(&mut committer.begins_reserve);
         committer.log_state.segments.push_back(segment);
         let mut shared = self.shared.lock();
         let count = slots.files.len();
@@ -280,6 +298,12 @@ impl Wal {
         }
     }
 
+    /// Updates what [`Wal::is_full`] and [`Wal::pressure`] report.
+    pub(super) fn refresh_space(&self, committer: &Committer) {
+        let space_left = self.space_left(committer, &self.slots.lock());
+        self.shared.lock().set_space(space_left);
+    }
+
     /// How much space is left, and which groups could free some.
     pub(super) fn space_left(&self, committer: &Committer, slots: &Slots) -> LogSpace {
         let entries_bytes = self.free_entry_bytes(committer, slots);
@@ -296,15 +320,20 @@ impl Wal {
     fn free_entry_bytes(&self, committer: &Committer, slots: &Slots) -> u64 {
         let obtainable_segments =
             slots.free.len() + if slots.is_disk_full { 0 } else { slots.creatable_segments() };
-        let usable = (obtainable_segments + committer.log_state.dead_count()).saturating_sub(RESERVE_ENTRIES);
-        let current_segment_bytes = committer.free_bytes().saturating_sub(committer.control_reserve_bytes());
+        let freed_segments = committer.log_state.freed_by_next_head();
+        let usable = (obtainable_segments + freed_segments).saturating_sub(RESERVE_ENTRIES);
+        let current_segment_bytes = match committer.log_state.is_in_reserve() {
+            true => 0,
+            false => committer.free_bytes().saturating_sub(committer.control_reserve_bytes()),
+        };
         current_segment_bytes + usable.min(obtainable_segments) as u64 * (committer.segment_bytes / 2)
     }
 
-    /// Returns the groups that should purge, once five eighths of the usable segments are live.
+    /// Returns the groups that should purge, once five eighths of the usable segments are live. In the
+    /// smallest budget that is earlier, because the free slots must fit into it as well.
     fn pressure_of(&self, log_state: &LogState, slots: &Slots, is_stuck: bool) -> Option<LogPressure> {
         let used = log_state.live_count();
-        if used * 8 < slots.usable_segments() * 5 {
+        if used * 8 < slots.usable_segments() * 5 && used + RESERVE_ENTRIES < self.options.budget_segments() {
             return None;
         }
         let used_bytes = used as u64 * self.options.segment_bytes;

@@ -74,6 +74,8 @@ pub(super) struct Committer {
     pub(super) write_kinds: BTreeSet<WriteKind>,
     /// Whether the newest durable batch is a mark, in which case an idle log need not write another.
     pub(super) ends_with_mark: bool,
+    /// Whether the in-flight head begins a segment that is for control records only.
+    pub(super) begins_reserve: bool,
     /// A reusable buffer for encoding the records of a head.
     scratch: Vec<u8>,
 }
@@ -103,6 +105,7 @@ impl Committer {
             batch_body_bytes: 0,
             write_kinds: BTreeSet::new(),
             ends_with_mark: false,
+            begins_reserve: false,
             scratch: Vec::new(),
         }
     }
@@ -235,11 +238,27 @@ impl Committer {
         batch::HEADER_BYTES as u64 + bytes
     }
 
+    /// Applies the purges and truncations at the front of `queue`, so that the next head already frees their
+    /// segments. The current segment must be full, which makes that head the next write. Their records follow
+    /// it as usual, and change nothing more.
+    pub(super) fn apply_removals_early(&mut self, queue: &VecDeque<LogOperation>) {
+        for op in queue {
+            match op.action {
+                LogAction::Append { .. } | LogAction::Forget | LogAction::Release => return,
+                LogAction::Purge(_) | LogAction::Truncate(_) => {
+                    apply_control(&mut self.log_state, op.group, &op.action);
+                }
+                LogAction::Vote(_) | LogAction::Committed(_) | LogAction::Checkpoint(_) => {}
+            }
+        }
+    }
+
     /// Takes the operations that may be written ahead of entries for which there is no space: they do not
     /// depend on those entries, and they help to free space.
     ///
     /// Purges and checkpoint numbers may pass entries and truncations of their own group. A vote may not pass
-    /// its group's entries: once a vote is durable, everything that the group wrote before it must be.
+    /// its group's entries: once a vote is durable, everything that the group wrote before it must be. Nor
+    /// may a truncation, which is meant to remove them.
     /// Nothing passes a `forget` of its group, because what follows it belongs to a new incarnation.
     pub(super) fn take_urgent(&mut self) -> VecDeque<LogOperation> {
         let mut urgent = VecDeque::new();
@@ -250,15 +269,12 @@ impl Committer {
         for op in std::mem::take(&mut self.backlog) {
             let group = op.group;
             let may_pass = match op.action {
-                LogAction::Vote(_) => {
+                LogAction::Vote(_) | LogAction::Truncate(_) => {
                     !forgotten_groups.contains(&group) && !groups_with_entries.contains(&group)
                 }
                 LogAction::Purge(_) | LogAction::Checkpoint(_) => !forgotten_groups.contains(&group),
                 LogAction::Forget => !waiting_groups.contains(&group),
-                LogAction::Append { .. }
-                | LogAction::Truncate(_)
-                | LogAction::Committed(_)
-                | LogAction::Release => false,
+                LogAction::Append { .. } | LogAction::Committed(_) | LogAction::Release => false,
             };
             if may_pass {
                 urgent.push_back(op);

@@ -26,8 +26,9 @@ const HAS_LENT: u64 = 1;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum SlotUse {
     InService,
-    /// The file was involved in corruption. It is renamed, kept for the operator, and never written again.
-    Quarantined,
+    /// The file was involved in corruption, and is renamed and kept for the operator. Or it was beyond the
+    /// budget, and is deleted.
+    OutOfService,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -45,7 +46,7 @@ impl Inventory {
         let flags = if self.has_lent { HAS_LENT } else { 0 };
         bytes.extend_from_slice(&(self.segment_bytes | flags).to_le_bytes());
         bytes.extend_from_slice(&(self.slots.len() as u32).to_le_bytes());
-        bytes.extend(self.slots.iter().map(|slot| u8::from(*slot == SlotUse::Quarantined)));
+        bytes.extend(self.slots.iter().map(|slot| u8::from(*slot == SlotUse::OutOfService)));
         let crc = crc32c::crc32c(&bytes);
         bytes.extend_from_slice(&crc.to_le_bytes());
         bytes
@@ -66,7 +67,7 @@ impl Inventory {
         let count = fields.u32()?;
         let mut slots = Vec::new();
         for _ in 0..count {
-            slots.push(if fields.u8()? == 0 { SlotUse::InService } else { SlotUse::Quarantined });
+            slots.push(if fields.u8()? == 0 { SlotUse::InService } else { SlotUse::OutOfService });
         }
         fields.is_empty().then_some(Self { segment_bytes, slots, has_lent })
     }
@@ -107,7 +108,7 @@ mod tests {
     fn every_flipped_bit_is_seen() {
         let inventory = Inventory {
             segment_bytes: 65536,
-            slots: vec![SlotUse::InService, SlotUse::Quarantined],
+            slots: vec![SlotUse::InService, SlotUse::OutOfService],
             has_lent: true,
         };
         let bytes = inventory.encode();

@@ -11,6 +11,7 @@ use super::head::{GroupLogState, Manifest, NodeQuarantine, SealedSegment};
 use super::types::LogPosition;
 use bytes::Bytes;
 use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
 
 /// One use of a segment file. `slot` is the file's number, and `incarnation` increases with every new
 /// segment.
@@ -22,6 +23,8 @@ pub(crate) struct Segment {
     pub(crate) end: u64,
     /// The number of the segment's last batch.
     pub(crate) last_number: u64,
+    /// Whether the segment was taken from the reserve of a full log, and is for control records only.
+    pub(crate) is_reserve: bool,
     /// For each group, the first and last index of its entries in this segment that are neither purged nor
     /// truncated.
     ranges: BTreeMap<u64, (u64, u64)>,
@@ -29,7 +32,7 @@ pub(crate) struct Segment {
 
 impl Segment {
     pub(crate) fn new(slot: u32, incarnation: u64, end: u64, last_number: u64) -> Self {
-        Self { slot, incarnation, end, last_number, ranges: BTreeMap::new() }
+        Self { slot, incarnation, end, last_number, is_reserve: false, ranges: BTreeMap::new() }
     }
 
     /// Whether the segment holds no live entries.
@@ -163,6 +166,24 @@ impl LogState {
         self.segments.iter().take_while(|s| s.is_dead()).count()
     }
 
+    /// Whether the current segment is for control records only.
+    pub(crate) fn is_in_reserve(&self) -> bool {
+        self.segments.back().is_some_and(|segment| segment.is_reserve)
+    }
+
+    /// The positions in `segments` of those that the next head lists. A reserve segment is not among them,
+    /// because that head directly follows it, and repeats the result of all its records.
+    pub(crate) fn kept_by_next_head(&self) -> Range<usize> {
+        let start = self.dead_count();
+        let end = self.segments.len() - usize::from(self.is_in_reserve());
+        start..end.max(start)
+    }
+
+    /// The number of segments that the next head frees.
+    pub(crate) fn freed_by_next_head(&self) -> usize {
+        self.segments.len() - self.kept_by_next_head().len()
+    }
+
     /// The number of segments that cannot be freed yet. The newest always counts.
     pub(crate) fn live_count(&self) -> usize {
         self.segments.len() - self.dead_count().min(self.segments.len() - 1)
@@ -170,7 +191,7 @@ impl LogState {
 
     /// The manifest for the head of the next segment.
     pub(crate) fn manifest(&self) -> Manifest {
-        let live = self.segments.iter().skip(self.dead_count());
+        let live = self.segments.range(self.kept_by_next_head());
         let sealed = live.map(|s| SealedSegment {
             slot: s.slot,
             incarnation: s.incarnation,

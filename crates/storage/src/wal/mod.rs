@@ -25,6 +25,7 @@
 mod batch;
 mod commit;
 mod committer;
+mod full;
 pub(crate) mod fuzzing;
 mod head;
 mod index;
@@ -39,6 +40,7 @@ mod recovery;
 mod retire;
 mod scrub;
 mod shared;
+mod shrink;
 mod slots;
 mod spares;
 mod types;
@@ -223,8 +225,8 @@ impl Wal {
     /// [`Wal::on_pending`].
     ///
     /// After [`Error::DiskFull`], retry after a pause. Entries stay queued, but purges are still written, and
-    /// so are the votes of groups without queued entries. Any other error is fatal: it has been passed to
-    /// every waiting callback, and the log rejects all further calls.
+    /// so are the votes and truncations of groups without queued entries. Any other error is fatal: it has
+    /// been passed to every waiting callback, and the log rejects all further calls.
     pub fn commit_pending(&self) -> Result<bool, Error> {
         let mut committer = self.committer.lock();
         let result = self.commit_step(&mut committer);
@@ -252,13 +254,12 @@ impl Wal {
             } else if let Some(slot) = slots.spares.next_to_fill(self.stats().batches) {
                 slots.spares.fill_step(slot).map(|()| true)
             } else {
-                return Ok(false);
+                Ok(false)
             }
         };
         // The `slots` lock was released above, because the lock order puts `committer` first.
         let mut committer = self.committer.lock();
-        let space_left = self.space_left(&committer, &self.slots.lock());
-        self.shared.lock().set_space(space_left);
+        self.refresh_space(&committer);
         match result {
             Err(Error::DiskFull { .. }) => Ok(false),
             Err(error @ Error::SyncFailed { .. }) => Err(self.poison(&mut committer, &error)),
@@ -361,8 +362,7 @@ impl Wal {
     fn poison_on_error<T>(&self, committer: &mut Committer, result: Result<T, Error>) -> Result<T, Error> {
         result.map_err(|error| match error {
             Error::DiskFull { .. } => {
-                let space_left = self.space_left(committer, &self.slots.lock());
-                self.shared.lock().set_space(space_left);
+                self.refresh_space(committer);
                 error
             }
             _ if self.failure().is_some() => error,

@@ -43,7 +43,9 @@ impl Wal {
             true => committer.log_state.pinned_by(false).into_iter().map(|(group, _)| group).collect(),
             false => vec![group],
         };
-        let has_slot = !is_full || self.slots.lock().free.len() >= RESERVE_ENTRIES;
+        // The head frees a reserve segment, and takes its place.
+        let needed = RESERVE_ENTRIES - usize::from(committer.log_state.is_in_reserve());
+        let has_slot = !is_full || self.slots.lock().free.len() >= needed;
         if committer.in_flight.is_some() || !has_slot || !groups.contains(&group) {
             return Ok(false);
         }
@@ -102,7 +104,7 @@ impl Wal {
         entries: &EntriesByGroup,
         reserve: usize,
     ) -> Result<(), Error> {
-        let slot = self.take_slot(committer, reserve)?;
+        let slot = self.take_slot(committer, reserve, self.options.segments_max())?;
         // The head first records each group as empty, and then appends all of the group's entries again.
         for (group, _) in entries {
             committer.log_state.apply_truncate(*group, None);

@@ -9,8 +9,8 @@ pub struct WalOptions {
     /// Size of one segment, bytes; fixed when the log is created. A multiple of 4 KiB, at least 64 KiB.
     pub segment_bytes: u64,
     /// The target size of the log, in bytes. Segments are preallocated up to this size, and above five
-    /// eighths of it [`super::Wal::pressure`] asks for checkpoints. The log never grows beyond twice this
-    /// size.
+    /// eighths of it [`super::Wal::pressure`] asks for checkpoints. At twice this size the log is full,
+    /// and grows only for what frees it. [`super::Wal::shrink_step`] gives the excess back.
     pub budget_bytes: u64,
     /// The size at which a batch takes no further entries, in bytes. A single record may be larger.
     pub batch_bytes_max: usize,
@@ -96,6 +96,19 @@ impl WalOptions {
     /// The number of segments that fit into the budget.
     pub(crate) fn budget_segments(&self) -> usize {
         (self.budget_bytes / self.segment_bytes) as usize
+    }
+
+    /// The number of segment files at which the log is full.
+    pub(crate) fn segments_max(&self) -> usize {
+        2 * self.budget_segments()
+    }
+
+    /// The number of segment files that a full log may have in order to free itself. The further ones hold
+    /// what can wait for a sync, as far as a head can list them in another sixteenth of its segment.
+    pub(crate) fn overflow_segments_max(&self) -> usize {
+        let listed_max = self.segment_bytes as usize / 16 / super::head::MANIFEST_SEGMENT_BYTES;
+        let further = self.pending_bytes_max / self.segment_bytes as usize;
+        self.segments_max() + further.clamp(super::slots::RESERVE_ENTRIES, listed_max)
     }
 
     /// The maximum body size of one record, in bytes. It is just under half a segment, so that a head and a

@@ -7,6 +7,9 @@
 //!
 //! Two slots are kept free: one for control records when there is no space for entries, and one for the
 //! segment that recovery starts after a restart.
+//!
+//! A file beyond the budget is *released*: deleted, with an empty `.released` file in its place. That tells it
+//! from a lost file even without the inventory, and lets a later file use the same slot.
 
 use super::batch::{BatchBuilder, BatchKind};
 use super::inventory::{Inventory, SlotUse};
@@ -16,7 +19,7 @@ use crate::disk::{Disk, DiskFile};
 use crate::error::Error;
 use crate::fail_point::{FailPoint, WriteKind, WriteStep};
 use crate::format::BLOCK_BYTES;
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -40,7 +43,15 @@ pub(crate) fn quarantined_name(slot: u32) -> String {
     format!("{slot:08}.rotten")
 }
 
-/// The open segment files, indexed by slot. A quarantined slot has `None`.
+pub(crate) fn released_name(slot: u32) -> String {
+    format!("{slot:08}.released")
+}
+
+pub(crate) fn slot_of_released(name: &str) -> Option<u32> {
+    name.strip_suffix(".released").filter(|digits| digits.len() == 8)?.parse().ok()
+}
+
+/// The open segment files, indexed by slot. A slot that is out of service has `None`.
 pub(crate) type Files = Vec<Option<Arc<dyn DiskFile>>>;
 
 /// A file that is being preallocated, and how many of its bytes are written.
@@ -58,6 +69,8 @@ pub(crate) struct Slots {
     pub(crate) free: VecDeque<u32>,
     /// Replacements for files that the value log has hard-linked, and that must therefore not be overwritten.
     pub(super) spares: Spares,
+    /// The slots whose files were deleted because they were beyond the budget.
+    released: BTreeSet<u32>,
     unfinished: Option<UnfinishedSegment>,
     step_bytes: u64,
     is_sparse: bool,
@@ -85,6 +98,7 @@ impl Slots {
             inventory,
             files,
             free: VecDeque::new(),
+            released: BTreeSet::new(),
             unfinished: None,
             step_bytes: if options.is_sparse { BLOCK_BYTES } else { options.prepare_bytes } as u64,
             is_sparse: options.is_sparse,
@@ -94,7 +108,7 @@ impl Slots {
         }
     }
 
-    fn in_service(&self) -> usize {
+    pub(crate) fn in_service(&self) -> usize {
         self.files.iter().flatten().count()
     }
 
@@ -155,7 +169,7 @@ impl Slots {
         let unfinished = match &mut self.unfinished {
             Some(unfinished) => unfinished,
             None => {
-                let slot = self.inventory.slots.len() as u32;
+                let slot = self.released.first().copied().unwrap_or(self.inventory.slots.len() as u32);
                 let file = self.disk.create(&self.new_path(slot))?;
                 self.unfinished.insert(UnfinishedSegment { slot, file, filled: 0 })
             }
@@ -184,14 +198,70 @@ impl Slots {
         self.disk.rename(&self.new_path(slot), &self.dir.join(slot_name(slot)))?;
         self.disk.sync_dir(&self.dir)?;
         self.disk.hit_fail_point(FailPoint::new(WriteKind::Make, WriteStep::Durable))?;
-        self.inventory.slots.push(SlotUse::InService);
-        if let Err(error) = self.inventory.save(&*self.disk, &self.dir) {
-            self.inventory.slots.pop();
-            return Err(error);
-        }
-        self.files.push(Some(file));
+        self.save_slot_use(slot, SlotUse::InService)?;
+        self.files.resize(self.inventory.slots.len(), None);
+        self.files[slot as usize] = Some(file);
         self.free.push_back(slot);
+        if self.released.remove(&slot) {
+            self.disk.remove(&self.dir.join(released_name(slot)))?;
+        }
         Ok(true)
+    }
+
+    /// Changes or adds a slot in the inventory, first on disk and then in memory.
+    fn save_slot_use(&mut self, slot: u32, slot_use: SlotUse) -> Result<(), Error> {
+        let mut inventory = self.inventory.clone();
+        match inventory.slots.get_mut(slot as usize) {
+            Some(known) => *known = slot_use,
+            None => inventory.slots.push(slot_use),
+        }
+        inventory.save(&*self.disk, &self.dir)?;
+        self.inventory = inventory;
+        Ok(())
+    }
+
+    /// Whether a free file is beyond the budget, and would not be preallocated again.
+    pub(crate) fn has_surplus(&self) -> bool {
+        self.in_service() > self.budget_segments && self.free.len() > RESERVE_ENTRIES + 1
+    }
+
+    /// Deletes one free file beyond the budget. Returns whether there was one. `incarnations` has the last
+    /// incarnation of each slot.
+    pub(crate) fn release_surplus(&mut self, incarnations: &[u64]) -> Result<bool, Error> {
+        // The oldest goes. If the newest head is ever destroyed, the one before it shows that it is missing.
+        let oldest = self.free.iter().copied().min_by_key(|slot| incarnations.get(*slot as usize));
+        let Some(slot) = oldest.filter(|_| self.has_surplus()) else {
+            return Ok(false);
+        };
+        self.disk.create(&self.dir.join(released_name(slot)))?;
+        self.disk.sync_dir(&self.dir)?;
+        self.save_slot_use(slot, SlotUse::OutOfService)?;
+        self.files[slot as usize] = None;
+        self.free.retain(|free| *free != slot);
+        self.released.insert(slot);
+        self.is_disk_full = false;
+        self.spares.remove(slot)?;
+        self.disk.remove(&self.dir.join(slot_name(slot)))?;
+        Ok(true)
+    }
+
+    /// Finds the released slots, and finishes what an earlier process has left half done.
+    pub(crate) fn find_released(&mut self) -> Result<(), Error> {
+        let names = self.disk.list(&self.dir)?;
+        for (slot, slot_use) in (0_u32..).zip(&self.inventory.slots) {
+            if !names.contains(&released_name(slot)) {
+                continue;
+            }
+            if *slot_use == SlotUse::InService {
+                self.disk.remove(&self.dir.join(released_name(slot)))?;
+                continue;
+            }
+            self.released.insert(slot);
+            if names.contains(&slot_name(slot)) {
+                self.disk.remove(&self.dir.join(slot_name(slot)))?;
+            }
+        }
+        Ok(())
     }
 
     /// Creates a whole segment file, and blocks until it is in service.
@@ -245,7 +315,7 @@ impl Slots {
     /// Takes corrupt files out of service. They are renamed, and never written again.
     pub(crate) fn quarantine(&mut self, slots: &[u32]) -> Result<(), Error> {
         for slot in slots {
-            self.inventory.slots[*slot as usize] = SlotUse::Quarantined;
+            self.inventory.slots[*slot as usize] = SlotUse::OutOfService;
         }
         self.save_inventory()?;
         for slot in slots {

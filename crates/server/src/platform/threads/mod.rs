@@ -123,7 +123,13 @@ fn commit_loop(wal: &Wal, signal: &CommitterSignal) -> Result<(), phalanx_storag
                 continue;
             }
             Ok(false) => {}
-            Err(phalanx_storage::Error::DiskFull { .. }) if !signal.stop.load(Ordering::Acquire) => {
+            Err(phalanx_storage::Error::DiskFull { .. }) if signal.stop.load(Ordering::Acquire) => {
+                tracing::warn!(
+                    "the log is full: the node stops without the writes that it has not confirmed"
+                );
+                return Ok(());
+            }
+            Err(phalanx_storage::Error::DiskFull { .. }) => {
                 std::thread::sleep(DISK_FULL_PAUSE);
                 continue;
             }
@@ -260,6 +266,21 @@ mod tests {
             assert!(began.elapsed() < SOON, "waited in vain");
             std::thread::sleep(IDLE_MARK_DELAY);
         }
+    }
+
+    #[test]
+    fn a_stop_while_entries_wait_for_space_is_no_failure() {
+        let disk = SimDisk::new(1);
+        let wal = Wal::open(Arc::new(disk.clone()), Path::new("/wal"), WalOptions::small()).unwrap();
+        let wal = Arc::new(wal);
+        disk.set_free_bytes(Some(0));
+        let body = bytes::Bytes::from(vec![0; 16 * 1024]);
+        let entry = |index| phalanx_storage::wal::LogEntry { index, term: 1, body: body.clone() };
+        wal.append(1, (1..20).map(entry).collect(), Box::new(drop)).unwrap();
+        let (report, failures) = mpsc::channel();
+        drop(ThreadLogDriver.start(Arc::clone(&wal), Arc::new(move |why| report.send(why).unwrap())));
+        assert!(!wal.is_idle());
+        assert_eq!(failures.try_iter().collect::<Vec<_>>(), Vec::<String>::new());
     }
 
     #[test]

@@ -90,8 +90,11 @@ async fn commit_loop(wal: &Wal, pending: &Notify, sync_time: Duration) -> Result
         }
         prepared &= !wal.is_full();
         if !marked {
-            wal.mark_idle()?;
-            marked = true;
+            marked = match wal.mark_idle() {
+                Ok(()) => true,
+                Err(phalanx_storage::Error::DiskFull { .. }) => false,
+                Err(error) => return Err(error),
+            };
         }
     }
 }

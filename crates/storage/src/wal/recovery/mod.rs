@@ -22,7 +22,7 @@ use super::inventory::{Inventory, SlotUse};
 use super::log_state::LogState;
 use super::options::WalOptions;
 use super::shared::Shared;
-use super::slots::{Files, Slots, quarantined_name, slot_name, slot_of};
+use super::slots::{Files, Slots, quarantined_name, released_name, slot_name, slot_of, slot_of_released};
 use super::spares::slot_of_spare;
 use crate::disk::{Disk, DiskFile, DiskLock};
 use crate::error::Error;
@@ -117,10 +117,12 @@ fn scan_directory(disk: &dyn Disk, dir: &Path, options: &WalOptions) -> Result<L
     // A file that the inventory does not list was created but never used. Without an inventory, every file is
     // added here.
     let named = inventory.slots.len() as u32;
-    let count = files.keys().next_back().map_or(0, |last| last + 1).max(named);
+    let released = names.iter().filter_map(|name| slot_of_released(name));
+    let count = files.keys().copied().chain(released).max().map_or(0, |last| last + 1).max(named);
     for slot in named..count {
-        let is_quarantined = !files.contains_key(&slot) && is_there(quarantined_name(slot));
-        inventory.slots.push(if is_quarantined { SlotUse::Quarantined } else { SlotUse::InService });
+        let has_left = is_there(quarantined_name(slot)) || is_there(released_name(slot));
+        let is_out_of_service = !files.contains_key(&slot) && has_left;
+        inventory.slots.push(if is_out_of_service { SlotUse::OutOfService } else { SlotUse::InService });
     }
     files.retain(|slot, _| inventory.slots[*slot as usize] == SlotUse::InService);
     let in_service = (0..count).filter(|slot| inventory.slots[*slot as usize] == SlotUse::InService);
@@ -238,6 +240,7 @@ fn start(
     let protected_slots = found.protected_slots();
     let unused = |slot: &u32| !protected_slots.contains(slot) && !unusable.contains(slot);
     slots.free = found.files.keys().copied().filter(unused).collect();
+    slots.find_released()?;
     slots.spares.find()?;
     if slots.free.is_empty() {
         slots.create_now()?;
@@ -252,6 +255,9 @@ fn start(
     shared.files.clone_from(&slots.files);
     shared.first_incarnation = incarnation;
     shared.incarnations = vec![0; slots.files.len()];
+    for (slot, head) in found.heads() {
+        shared.incarnations[slot as usize] = head.incarnation;
+    }
     for segment in &committer.log_state.segments {
         shared.incarnations[segment.slot as usize] = segment.incarnation;
     }

@@ -3,6 +3,7 @@
 mod basics;
 mod crash;
 mod faults;
+mod full;
 mod golden;
 mod move_forward;
 mod recycled;

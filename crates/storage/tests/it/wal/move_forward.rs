@@ -80,7 +80,7 @@ fn entries_that_are_new_too_many_or_being_changed_are_not_moved() {
     assert_eq!(read_all(&open(&disk), STUCK), expected);
 }
 
-/// Two groups keep the oldest segment of a full log, and a vote waits behind entries that find no space.
+/// Two groups keep the oldest segment of a log on a full disk, and a vote waits behind entries that find no space.
 fn with_blocked_vote(disk: &SimDisk) -> Wal {
     let wal = with_stuck_group(disk);
     wal.append(ALSO_STUCK, entries(ALSO_STUCK, 1..=2, 1, 100), expect_ok()).unwrap();
@@ -92,6 +92,7 @@ fn with_blocked_vote(disk: &SimDisk) -> Wal {
             break;
         }
     }
+    disk.set_free_bytes(Some(0));
     wal.append(STUCK, entries(STUCK, 10..=13, 1, 24_000), ignore_result()).unwrap();
     wal.save_vote(STUCK, "vote".into(), ignore_result());
     while matches!(wal.commit_pending(), Ok(true)) {}
