@@ -73,8 +73,8 @@ impl LogStore {
     }
 
     /// Purges a full WAL up to `upto` directly. The Raft task may be unable to: its vote, or another command
-    /// before the purge, waits for entries, and those wait for the space that the purge would free. The caller
-    /// must keep asking openraft for the same purge until openraft has done it too.
+    /// before the purge, waits for entries, and those wait for the space that the purge would free. The
+    /// caller must keep asking openraft for the same purge until openraft has done it too.
     pub(crate) fn purge_if_full(&self, upto: LogPosition) {
         let is_purged = self.wal.state(self.group).purged.is_some_and(|(_, purged)| purged >= upto.1);
         if self.wal.is_full() && !is_purged {

@@ -17,6 +17,7 @@ use openraft::storage::RaftLogStorage as _;
 use phalanx_state_machine::ids::ReplicaId;
 use phalanx_state_machine::machine::Machine;
 use phalanx_state_machine::promotion::Promotion;
+use phalanx_storage::wal::MissingEntries;
 
 use crate::context::GroupSpec;
 use crate::damage::DamagedQueues;
@@ -109,6 +110,25 @@ impl Groups {
             // snapshot.
             log.purge(log_id(term, index)).await.map_err(|error| failed(error.to_string()))?;
             log.save_vote(&vote(term + 1, replica, false)).await.map_err(|error| failed(error.to_string()))
+        })
+    }
+
+    /// Makes a damaged log readable up to the first damaged entry that the checkpoint does not cover. Returns
+    /// the entries that are left out, or `None` if the replica needs none that is damaged.
+    ///
+    /// # Errors
+    /// When the storage fails.
+    pub fn salvage_log(&self, spec: GroupSpec) -> BoxFuture<'_, Result<Option<MissingEntries>, OpenError>> {
+        Box::pin(async move {
+            let context = self.context();
+            if context.wal.quarantine_of(spec.group).is_none() {
+                return Ok(None);
+            }
+            let checkpoint = recover::checkpoint_position(context, &spec).await?;
+            if recover::purge_damage(context, &spec, checkpoint) {
+                return Ok(None);
+            }
+            Ok(context.wal.salvage(spec.group, checkpoint))
         })
     }
 

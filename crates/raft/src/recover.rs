@@ -6,7 +6,9 @@
 //! - A checkpoint is rejected only for its rows, never for its page indexes, which are just a cache.
 //! - If only the checkpoint is corrupt, the replica keeps its vote, its log and its id, because everything
 //!   that it has promised is still known.
-//! - If the log is corrupt, promises may be lost, so the replica id must not be used again
+//! - Corrupt entries that the checkpoint covers are purged, which breaks no promise. A follower that needs
+//!   them gets a snapshot.
+//! - If the log is otherwise corrupt, promises may be lost, so the replica id must not be used again
 //!   ([`OpenError::LogDamaged`]).
 
 use std::sync::Arc;
@@ -16,7 +18,7 @@ use std::time::Duration;
 use phalanx_proto::raft::v1;
 use phalanx_state_machine::machine::{LoadError, Machine, MachineKind, MachineLoader};
 use phalanx_storage::checkpoint::{CheckpointItem, ManifestFields, ReplicaCheckpoint};
-use phalanx_storage::wal::{DurableCallback, GroupState};
+use phalanx_storage::wal::{DurableCallback, GroupState, LogPosition};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
@@ -51,7 +53,9 @@ pub(crate) async fn open(
     reading: Reading,
 ) -> Result<MachineStore, OpenError> {
     let log_damaged = |why| OpenError::LogDamaged { group: spec.group, replica: spec.replica, why };
-    if let Some(why) = context.wal.quarantine_of(spec.group) {
+    if let Some(why) = context.wal.quarantine_of(spec.group)
+        && !purge_damage(context, spec, checkpoint_position(context, spec).await?)
+    {
         return Err(log_damaged(why));
     }
     let log = context.wal.state(spec.group);
@@ -80,6 +84,41 @@ pub(crate) async fn open(
             refill(context, connections, spec, &log, why).await
         }
     }
+}
+
+/// The last entry that the replica's checkpoint covers. `None` if there is none, or its manifest is damaged
+/// or outdated. Its rows are not verified: the entries are committed in any case, so a peer can refill it.
+pub(crate) async fn checkpoint_position(
+    context: &NodeContext,
+    spec: &GroupSpec,
+) -> Result<Option<LogPosition>, OpenError> {
+    let engine = Arc::clone(&context.engine);
+    let replica = spec.replica;
+    let batch = context.wal.state(spec.group).checkpoint_batch;
+    let read =
+        move || Ok(ReplicaCheckpoint::open_damaged(engine, replica, batch)?.and_then(|rows| rows.manifest()));
+    match blocking::run(&context.executor, read).await {
+        Ok(Ok(manifest)) => Ok(manifest.map(|manifest| (manifest.fields.term, manifest.fields.index))),
+        // sled panics on damage.
+        Ok(Err(phalanx_storage::Error::Corrupt { .. })) | Err(_) => Ok(None),
+        Ok(Err(source)) => Err(OpenError::Storage { group: spec.group, source }),
+    }
+}
+
+/// Ends the quarantine of the replica's log if the checkpoint covers all that is damaged. Returns whether it
+/// did.
+pub(crate) fn purge_damage(context: &NodeContext, spec: &GroupSpec, checkpoint: Option<LogPosition>) -> bool {
+    // Nothing waits for this purge: if it is lost, the next start finds the same damage. If the log fails,
+    // its committer reports that.
+    let purged =
+        checkpoint.filter(|position| context.wal.purge_damage(spec.group, *position, Box::new(drop)));
+    let Some((_, index)) = purged else { return false };
+    tracing::warn!(
+        group_id = spec.group,
+        index,
+        "damaged entries are dropped, because the checkpoint covers them"
+    );
+    true
 }
 
 /// Deletes the page indexes, so that later startups verify everything, including the engine's own files.

@@ -164,6 +164,8 @@ pub const EVICTION_BY_ARRIVAL_LEVEL: u32 = 10;
 pub const FREE_ROUNDS_LEVEL: u32 = 10;
 /// The value log keeps segments of the log, so that large bodies are written once.
 pub const ADOPTED_SEGMENTS_LEVEL: u32 = 10;
+/// An idle log repeats the state of its groups after a checkpoint, so that earlier damage hides nothing.
+pub const LOG_SUMMARIES_LEVEL: u32 = 11;
 
 /// A deletion first delivers what is leaving the queue, and targets forget the sources that were deleted.
 pub const FINISHED_TRANSFERS_LEVEL: u32 = 11;

@@ -352,6 +352,107 @@ async fn j7_forced_recovery_saves_all_but_a_page_that_is_overwritten() {
     assert_only_the_second_page_is_lost(&new).await;
 }
 
+/// Large enough for a page of its own, whose body the checkpoint leaves in the log's segment.
+fn large_body(number: usize) -> Bytes {
+    format!("{:.<60000}", label("large", number)).into()
+}
+
+/// A lone node that was stopped with 60 large messages, and one in another queue.
+async fn stopped_with_large_bodies() -> Rig {
+    let mut rig = Rig::start(1).await;
+    for queue in ["large", "other"] {
+        rig.client.admin().create_queue(queue, QueueSettings::default()).await.expect("a new queue");
+    }
+    rig.client.send("other", [body("other", 0)]).await.expect("it is sent");
+    for number in 0..60 {
+        rig.client.send("large", [large_body(number)]).await.expect("it is sent");
+    }
+    // A backup returns only when its checkpoints are durable.
+    let backup = rig.client.admin().create_backup().await.expect("it begins");
+    backup.try_collect::<Vec<_>>().await.expect("it ends");
+    rig.cluster.node(1).stop(DEADLINE).await.expect("it stops");
+    rig
+}
+
+/// Flips a bit of a large body in the log and in the checkpoint, whether they share the file or not.
+fn damage_large_body(rig: &mut Rig, number: usize) {
+    let mut is_in_log = false;
+    for file in files_below(&rig.cluster.node(1).data_dir()) {
+        let contents = fs::read(&file).expect("a stored file");
+        let is_segment = file.extension().is_some_and(|extension| extension == "seg");
+        is_in_log |= is_segment && memmem::find(&contents, label("large", number).as_bytes()).is_some();
+        memmem::find_iter(&contents, &large_body(number)).for_each(|at| flip_bit(&file, at + 1_000));
+    }
+    assert!(is_in_log);
+}
+
+async fn assert_has_all_but(rig: &Rig, lost: Option<usize>) {
+    consume(rig.client.consumer("other").open().await.expect("it opens"), "other", 0..1).await;
+    let mut consumer = rig.client.consumer("large").open().await.expect("it opens");
+    for number in (0..60).filter(|number| Some(*number) != lost) {
+        let next = tokio::time::timeout(DEADLINE, consumer.next()).await.expect("in time");
+        let delivery = next.expect("open").expect("one");
+        assert!(*delivery.body() == large_body(number), "{} came for {number}", delivery.sequence() - 1);
+        delivery.ack().await.expect("it is acknowledged");
+    }
+}
+
+/// Recovers the stopped node, and restores the backup on a new one. Also returns the report.
+async fn recovered(old: &mut Rig) -> (Rig, Value) {
+    let dir = old.cluster.node(1).data_dir().display().to_string();
+    let recover = format!("cluster recover --force --i-accept-data-loss -o json --file {dir}/rest.phx {dir}");
+    let (status, out) = old.shell.run(&recover).status_and_output();
+    assert_eq!(status, 0, "{out}");
+    let new = Rig::start(1).await;
+    new.shell.run(&format!("backup restore {dir}/rest.phx")).ok();
+    (new, serde_json::from_str(&out).unwrap_or_else(|error| panic!("{error}: {out}")))
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn j7_a_damaged_entry_that_the_checkpoint_covers_costs_a_lone_node_only_its_message() {
+    let _beside_others = crate::MACHINE_LOCK.read().await;
+    let mut rig = stopped_with_large_bodies().await;
+    damage_large_body(&mut rig, 30);
+    for _ in 0..2 {
+        rig.cluster.node(1).spawn().expect("it starts");
+        rig.cluster.wait_ready(DEADLINE).await.expect("it opens what is left");
+        rig.cluster.node(1).kill().await.expect("it was running");
+    }
+    rig.cluster.node(1).spawn().expect("it starts");
+    rig.cluster.wait_ready(DEADLINE).await.expect("it opens what is left");
+    assert_has_all_but(&rig, Some(30)).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn j7_forced_recovery_saves_all_but_the_message_of_a_damaged_entry_that_the_checkpoint_covers() {
+    let _beside_others = crate::MACHINE_LOCK.read().await;
+    let mut old = stopped_with_large_bodies().await;
+    damage_large_body(&mut old, 30);
+    let (new, report) = recovered(&mut old).await;
+    assert_eq!(format!("{} {} {}", report["lost"], report["damaged_logs"], report["salvaged"]), "[] [] [1]");
+    assert_has_all_but(&new, Some(30)).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn j7_forced_recovery_saves_the_checkpoints_of_an_unreadable_log_and_says_what_may_be_missing() {
+    let _beside_others = crate::MACHINE_LOCK.read().await;
+    let mut old = stopped_with_large_bodies().await;
+    for file in files_below(&old.cluster.node(1).data_dir().join("wal")) {
+        if file.extension().is_some_and(|extension| extension == "seg") {
+            (20..22).for_each(|at| flip_bit(&file, at));
+        }
+    }
+    old.cluster.node(1).spawn().expect("it starts");
+    old.cluster.node(1).wait_ready(DEADLINE).await.expect_err("it may have lost confirmed messages");
+    let log = fs::read_to_string(old.cluster.node(1).log_path()).expect("its log");
+    assert!(log.contains("`phalanx cluster recover` saves the rest"), "{log}");
+    let (new, report) = recovered(&mut old).await;
+    let shard = &report["damaged_logs"][1];
+    assert!(shard["group"] == 1 && shard["first_missing"].as_u64() > Some(60), "{report}");
+    assert!(shard["last_missing"].is_null(), "{report}");
+    assert_has_all_but(&new, None).await;
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn j7_with_no_good_copy_the_damaged_message_is_named_and_the_rest_is_served_also_after_a_restart() {
     let _beside_others = crate::MACHINE_LOCK.read().await;

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::async_runtime::watch::WatchReceiver as _;
-use phalanx_state_machine::feature_level::{ADOPTED_SEGMENTS_LEVEL, VALUE_LOG_LEVEL};
+use phalanx_state_machine::feature_level::{ADOPTED_SEGMENTS_LEVEL, LOG_SUMMARIES_LEVEL, VALUE_LOG_LEVEL};
 use phalanx_state_machine::machine::Machine;
 use phalanx_storage::checkpoint::VALUE_FILE_BYTES;
 use tokio::time::{Instant, timeout};
@@ -58,6 +58,9 @@ pub(crate) async fn run(group: Arc<Group>) {
         }
         if level >= ADOPTED_SEGMENTS_LEVEL {
             group.context.engine.adopt_segments_of(&group.context.wal);
+        }
+        if level >= LOG_SUMMARIES_LEVEL {
+            group.context.wal.enable_summaries();
         }
         let is_pinning = pinned_index(&group).is_some();
         if is_pinning || is_due(&group, last_checkpoint, &mut last_entry) {

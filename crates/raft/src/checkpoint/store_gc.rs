@@ -68,8 +68,12 @@ pub(crate) async fn run(context: Arc<NodeContext>, stop: CancellationToken) {
 
 async fn shrink_log(context: &NodeContext) {
     let wal = Arc::clone(&context.wal);
+    let shrink = move || {
+        while wal.shrink_step()? {}
+        Ok::<(), phalanx_storage::Error>(())
+    };
     // If the log has failed, its committer reports that.
-    if let Ok(Err(error)) = blocking::run(&context.executor, move || wal.shrink_step()).await {
+    if let Ok(Err(error)) = blocking::run(&context.executor, shrink).await {
         tracing::debug!(%error, "the log keeps a file beyond its budget for now");
     }
 }

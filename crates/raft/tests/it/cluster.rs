@@ -305,6 +305,14 @@ impl Cluster {
         Arc::clone(&self.running(id).wal)
     }
 
+    /// Waits until the running nodes have written all that their logs were given. A replica may apply an
+    /// entry before that, so [`Self::agree`] does not tell what a kill leaves on disk.
+    pub fn flush_logs(&self) {
+        for running in self.nodes.iter().filter_map(|node| node.running.as_ref()) {
+            eventually("a log is written", || running.wal.is_idle().then_some(()));
+        }
+    }
+
     /// The log of a node that is down.
     pub fn log_of(&self, id: u64) -> Arc<Wal> {
         assert!(!self.is_up(id), "node {id} is running");

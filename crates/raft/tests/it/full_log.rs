@@ -79,8 +79,8 @@ fn a_follower_catches_up_although_its_vote_waits_behind_entries_that_find_no_spa
     assert_catches_up(&mut cluster, follower);
 }
 
-/// Fills a log with entries that no other replica has, as a leader without a quorum does. They are too many to
-/// be moved, and cannot be purged.
+/// Fills a log with entries that no other replica has, as a leader without a quorum does. They are too many
+/// to be moved, and cannot be purged.
 fn fill_with_uncommitted_entries(wal: &Wal) {
     let (term, last) = wal.state(1).last.expect("it has entries");
     let body = wal.read(1, last..last + 1, usize::MAX).expect("its last entry").remove(0).body;
@@ -96,11 +96,15 @@ fn a_follower_catches_up_although_its_log_is_full_of_entries_that_the_leader_rep
     cluster.send(1, 1, &BODY);
     cluster.agree(1);
     let follower = cluster.others(cluster.leader(1))[0];
+    cluster.flush_logs();
     cluster.stop(follower);
     change_leader(&cluster, follower);
     cluster.send(1, 3, b"in the new term");
     cluster.boot_empty(follower);
     fill_with_uncommitted_entries(&cluster.wal_of(follower));
+    assert!(cluster.wal_of(follower).exceeds_budget());
     cluster.open(follower, 1, replica_of(1, follower)).expect("open");
+    cluster.agree(1);
+    eventually("its log shrinks", || (!cluster.wal_of(follower).exceeds_budget()).then_some(()));
     assert_catches_up(&mut cluster, follower);
 }

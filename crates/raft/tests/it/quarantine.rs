@@ -3,9 +3,10 @@
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use phalanx_raft::{OpenError, PeerNode};
+use phalanx_raft::{GroupSpec, OpenError, PeerNode};
+use phalanx_state_machine::machine::MachineKind;
 
-use crate::cluster::{Cluster, eventually, quiet, replica_of};
+use crate::cluster::{Cluster, QUEUE, eventually, quiet, replica_of};
 
 /// A cluster with a checkpoint on every node, and some log entries after it.
 fn with_checkpoints() -> Cluster {
@@ -140,8 +141,10 @@ fn a_rotten_log_is_refused_and_its_replica_replaced_by_a_new_one() {
     // Damage in the last write of a log counts as a write that power loss cut short. A follower that lags may
     // write all entries at once, so the later ones wait until it has these.
     cluster.agree(1);
+    cluster.flush_logs();
     cluster.send(1, 10, b"later");
     cluster.agree(1);
+    cluster.flush_logs();
     let leader = cluster.leader(1);
     let follower = cluster.others(leader)[0];
     cluster.kill(follower);
@@ -165,5 +168,69 @@ fn a_rotten_log_is_refused_and_its_replica_replaced_by_a_new_one() {
     let mut voters: Vec<_> = cluster.others(follower).into_iter().map(|id| replica_of(1, id)).collect();
     voters.push(new);
     assert_eq!(status.voters.into_keys().collect::<Vec<_>>(), voters);
+    cluster.no_fatal();
+}
+
+#[test]
+fn a_damaged_entry_that_the_checkpoint_covers_costs_no_replica_and_a_follower_that_needs_it_gets_a_copy() {
+    let mut cluster = Cluster::start(1, quiet());
+    cluster.agree(1);
+    let behind = cluster.others(cluster.leader(1))[0];
+    let damaged = cluster.others(behind);
+    cluster.kill(behind);
+    cluster.send(1, 1, b"a body to be damaged");
+    cluster.send(1, 3, b"in the checkpoint");
+    cluster.agree(1);
+    cluster.flush_logs();
+    damaged.iter().for_each(|id| cluster.checkpoint(*id, 1));
+    cluster.send(1, 5, b"only in the log");
+    let digest = cluster.agree(1).digest;
+    cluster.flush_logs();
+    for id in &damaged {
+        cluster.kill(*id);
+    }
+    for id in damaged {
+        rot(&cluster.node(id).dir, b"a body to be damaged");
+        // This start ends before it opens the replica.
+        assert!(cluster.log_of(id).quarantine_of(1).is_some());
+        cluster.boot(id);
+    }
+    cluster.boot(behind);
+    assert_eq!(cluster.agree(1).digest, digest);
+    for id in 1..=3 {
+        cluster.kill(id);
+        cluster.boot(id);
+    }
+    assert_eq!(cluster.agree(1).digest, digest);
+    assert_eq!(cluster.sent_total(behind, 1), 9);
+    cluster.no_fatal();
+}
+
+#[test]
+fn a_replica_that_needs_a_damaged_entry_can_be_read_up_to_that_entry() {
+    let mut cluster = with_checkpoints();
+    cluster.send(1, 1, b"a body to be damaged");
+    cluster.agree(1);
+    cluster.flush_logs();
+    cluster.send(1, 2, b"behind the damage");
+    let last = cluster.agree(1).last_index;
+    cluster.flush_logs();
+    cluster.kill(1);
+    rot(&cluster.node(1).dir, b"a body to be damaged");
+    // The first reading writes a checkpoint, and the second must still tell what is missing.
+    for _ in 0..2 {
+        cluster.boot_empty(1);
+        let replica = replica_of(1, 1);
+        assert!(matches!(cluster.open(1, 1, replica).err(), Some(OpenError::LogDamaged { .. })));
+        let groups = cluster.groups_of(1);
+        let spec = GroupSpec { group: 1, replica, kind: MachineKind::Shard(1), peers: Vec::new() };
+        let missing = cluster.block_on(groups.salvage_log(spec.clone())).expect("salvage").expect("a loss");
+        let read = cluster.block_on(groups.read_offline(spec)).expect("the rest is read");
+        assert_eq!(read.read(|machine| machine.queue_info(QUEUE).expect("the queue").sent_total), 25);
+        assert_eq!(missing.first, read.last().1 + 1);
+        assert!(missing.last >= Some(last), "{missing:?}");
+        drop((read, groups));
+        cluster.kill(1);
+    }
     cluster.no_fatal();
 }

@@ -104,6 +104,7 @@ fn a_checkpoint_that_became_durable_before_the_log_dropped_what_it_contradicts_o
     let follower = cluster.others(cluster.leader(1))[0];
     cluster.checkpoint(follower, 1);
     let index = cluster.status(follower, 1).checkpoint;
+    cluster.flush_logs();
     cluster.kill(follower);
     // If the checkpoint became durable before the log did, a power cut leaves the obsolete end of an older
     // term in the log.

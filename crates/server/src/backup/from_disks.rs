@@ -23,7 +23,7 @@ use phalanx_state_machine::machine::{Machine, MachineKind};
 use phalanx_state_machine::reply::Effect;
 use phalanx_storage::checkpoint::{self, Engine};
 use phalanx_storage::disk::{Disk, DiskLock, RealDisk};
-use phalanx_storage::wal::{Wal, WalOptions};
+use phalanx_storage::wal::{MissingEntries, Wal, WalOptions};
 use tonic::Status;
 
 use crate::backup::{ChunkSender, GroupReader, SalvagedQueues, Scope, SnapshotPartStream, write};
@@ -94,6 +94,9 @@ pub struct RecoveryReport {
     pub incomplete: Vec<RaftGroupId>,
     /// Shards in which damaged pages were marked as lost. Those messages are in the backup without bodies.
     pub salvaged: Vec<RaftGroupId>,
+    /// Groups with entries that may have been acknowledged, but are only in a damaged log, and so not in the
+    /// backup.
+    pub damaged_logs: BTreeMap<RaftGroupId, MissingEntries>,
     /// Queues and topics that the newest remaining catalog does not have yet. They are not in the backup.
     pub unknown_queues: Vec<String>,
 }
@@ -111,6 +114,8 @@ struct OpenDisk {
     node: NodeId,
     groups: Arc<Groups>,
     replicas: Vec<ReplicaRecord>,
+    /// The replicas that can be read only up to damage in their logs.
+    damaged_logs: BTreeMap<RaftGroupId, MissingEntries>,
     _committer: Box<dyn CommitterHandle>,
     _lock: DiskLock,
 }
@@ -172,7 +177,28 @@ impl OpenDisk {
         let replicas = record.hosted_replicas().into_iter().filter(|entry| !entry.is_removed).collect();
         let dir = dir.to_owned();
         let groups = Groups::new(context);
-        Ok(Self { dir, node: record.node, groups, replicas, _committer: committer, _lock: lock })
+        let damaged_logs = BTreeMap::new();
+        Ok(Self {
+            dir,
+            node: record.node,
+            groups,
+            replicas,
+            damaged_logs,
+            _committer: committer,
+            _lock: lock,
+        })
+    }
+
+    /// Makes the intact parts of damaged logs readable. A replica for which that fails stays unusable.
+    async fn salvage_logs(&mut self) {
+        let specs: Vec<_> = self.replicas.iter().filter_map(|entry| self.spec_of(entry.group)).collect();
+        for spec in specs {
+            let group = spec.group;
+            match self.groups.salvage_log(spec).await {
+                Ok(missing) => self.damaged_logs.extend(missing.map(|missing| (group, missing))),
+                Err(error) => tracing::warn!(group_id = group, node = self.node, %error, "a log is unusable"),
+            }
+        }
     }
 
     fn replica_of(&self, group: RaftGroupId) -> Option<ReplicaId> {
@@ -228,7 +254,8 @@ impl Recovery {
         }
         let disks = records.iter().zip(locks);
         let disks = disks.map(|((dir, record, _), lock)| OpenDisk::open(dir, lock, record, cluster));
-        let disks = disks.collect::<Result<Vec<_>, _>>()?;
+        let mut disks = disks.collect::<Result<Vec<_>, _>>()?;
+        join_all(disks.iter_mut().map(OpenDisk::salvage_logs)).await;
         let found = RecoveryReport { cluster, ..RecoveryReport::default() };
         let mut recovery =
             Self { disks, chosen: BTreeMap::new(), salvage: SalvagedQueues::default(), report: found };
@@ -244,7 +271,10 @@ impl Recovery {
             };
             match usable {
                 Ok(usable) if has_majority(&row, &usable) => {}
-                Ok(_) => recovery.report.incomplete.push(row.group),
+                Ok(_) => {
+                    recovery.report.incomplete.push(row.group);
+                    recovery.report_damaged_log(row.group);
+                }
                 Err(why) => drop(lost.insert(row.group, why)),
             }
         }
@@ -272,7 +302,18 @@ impl Recovery {
         self.choose_replica(shard).await
     }
 
-    /// Chooses the replica with the newest entry. Returns all usable replicas, or why there is none.
+    /// Reports the damaged log that reaches furthest beyond the chosen replica, if any does.
+    fn report_damaged_log(&mut self, group: RaftGroupId) {
+        let first = self.chosen.get(&group).map_or(0, |replica| replica.last().1 + 1);
+        let end = |missing: &MissingEntries| missing.last.unwrap_or(u64::MAX);
+        let damaged = self.disks.iter().filter_map(|disk| disk.damaged_logs.get(&group));
+        if let Some(furthest) = damaged.filter(|missing| end(missing) >= first).max_by_key(|one| end(one)) {
+            self.report.damaged_logs.insert(group, MissingEntries { first, ..furthest.clone() });
+        }
+    }
+
+    /// Chooses the replica with the newest entry. Returns all replicas that have their whole log, or why none
+    /// is usable.
     async fn choose_replica(
         &mut self,
         group: RaftGroupId,
@@ -285,9 +326,11 @@ impl Recovery {
                 Some(Err(OpenError::Storage { source: phalanx_storage::Error::DiskFull { .. }, .. })) => {
                     return Err(RecoverError::Full(disk.dir.clone()));
                 }
-                Some(Ok(one)) if one.last() == (0, 0) => {}
+                Some(Ok(one)) if one.last() == (0, 0) => {
+                    why = disk.damaged_logs.get(&group).map_or(why, |missing| missing.why.clone());
+                }
                 Some(Ok(one)) => {
-                    usable.extend(disk.replica_of(group));
+                    usable.extend(disk.replica_of(group).filter(|_| !disk.damaged_logs.contains_key(&group)));
                     if newest.as_ref().is_none_or(|(_, best)| best.last() < one.last()) {
                         newest = Some((disk.node, one));
                     }

@@ -70,6 +70,17 @@ pub enum OpenReplicaError {
     /// Raft could not open it.
     #[error(transparent)]
     Open(#[from] OpenError),
+    /// The replica needs a damaged part of its log, and no peer can take its place.
+    #[error(
+        "the log of the only replica of group {group} is damaged ({why}); \
+         `phalanx cluster recover` saves the rest"
+    )]
+    OnlyLogDamaged {
+        /// The group.
+        group: RaftGroupId,
+        /// What is damaged.
+        why: String,
+    },
     /// The identity file could not be written.
     #[error(transparent)]
     Identity(#[from] IdentityError),
@@ -142,6 +153,9 @@ impl ReplicaManager {
                     let details = format!("its log is given up once the others serve ({why})");
                     self.effect_router.reported.report(group, ConditionKind::Damaged, &details);
                     spec.replica = self.replace_damaged(group, spec.replica).await?;
+                }
+                Err(OpenError::LogDamaged { why, .. }) => {
+                    return Err(OpenReplicaError::OnlyLogDamaged { group, why });
                 }
                 Err(error) => return Err(error.into()),
             }

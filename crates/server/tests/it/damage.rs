@@ -1,9 +1,12 @@
-//! A node with a damaged log replaces the affected replicas by new ones.
+//! A node with a damaged log replaces the replicas that need the damaged part by new ones.
 
+use std::collections::BTreeSet;
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use phalanx_proto::v1::{CreateQueueRequest, GetQueueRequest, StatusRequest};
+use phalanx_storage::checkpoint::MemoryEngine;
 
 use crate::support::{SOON, TestCluster, eventually, files};
 
@@ -15,6 +18,8 @@ const START_TIME_MAX: std::time::Duration = std::time::Duration::from_secs(4);
 const BLOCK_BYTES: usize = 4096;
 const BATCH_MAGIC: &[u8] = b"PXWB";
 const BATCH_HEADER_BYTES: usize = 48;
+/// The first byte of a record's header is its kind; 1 means an entry.
+const RECORD_HEADER_BYTES: usize = 40;
 
 /// File and offset of each batch with records, in order.
 fn record_batches(wal: &Path) -> Vec<(PathBuf, usize)> {
@@ -34,6 +39,26 @@ pub fn flip_bit(path: &Path, at: usize) {
     let mut byte = [0];
     file.read_exact_at(&mut byte, at as u64).unwrap();
     file.write_all_at(&[byte[0] ^ 1], at as u64).unwrap();
+}
+
+/// Damages the first header of each segment with records, by more than the one bit that would be corrected.
+fn damage_heads(cluster: &TestCluster, id: u64) {
+    let batches = record_batches(&cluster.data_dir(id).join("wal"));
+    for path in batches.into_iter().map(|(path, _)| path).collect::<BTreeSet<_>>() {
+        flip_bit(&path, 20);
+        flip_bit(&path, 21);
+    }
+}
+
+/// Flips a bit at this offset in each batch that begins with an entry, but the last, which might be torn.
+fn flip_in_batches_of_entries(cluster: &TestCluster, offset_in_batch: usize) {
+    let wal = cluster.data_dir(3).join("wal");
+    let segments = files(&wal);
+    let mut batches = record_batches(&wal);
+    batches.retain(|(path, at)| segments[path][at + BATCH_HEADER_BYTES] == 1);
+    batches.pop();
+    assert!(batches.len() > 4, "the log was not read: {batches:?}");
+    batches.iter().for_each(|(path, at)| flip_bit(path, at + offset_in_batch));
 }
 
 async fn create(cluster: &TestCluster, at: u64, name: &str) {
@@ -60,22 +85,14 @@ pub async fn agree(cluster: &TestCluster) {
     }
 }
 
-async fn flipped_bit_is_healed(offset_in_batch: usize) {
+/// Damages node 3 while it is down. Returns how many of its replicas are new afterwards.
+async fn replaced_after(damage: impl FnOnce(&mut TestCluster)) -> usize {
     let mut cluster = TestCluster::started(3).await;
     for number in 0..6 {
         create(&cluster, number % 3 + 1, &format!("queue-{number}")).await;
     }
     cluster.crash(3).await;
-    let mut batches = record_batches(&cluster.data_dir(3).join("wal"));
-    // A batch that only notes a checkpoint is so short that the bit would be in its padding.
-    let segments = files(&cluster.data_dir(3).join("wal"));
-    batches.retain(|(path, at)| {
-        segments[path][at + offset_in_batch..at + BLOCK_BYTES].iter().any(|byte| *byte != 0)
-    });
-    assert!(batches.len() > 4, "the log was not read: {batches:?}");
-    // A damaged batch in the middle cannot be taken for an incomplete write at the end.
-    let (path, at) = &batches[batches.len() / 2];
-    flip_bit(path, at + offset_in_batch);
+    damage(&mut cluster);
     cluster.start_some(&[3]).await;
     agree(&cluster).await;
     create(&cluster, 3, "after").await;
@@ -90,23 +107,36 @@ async fn flipped_bit_is_healed(offset_in_batch: usize) {
     let before = replicas(&cluster);
     let planned = cluster.node(3).state().identity.plan.groups.iter().flat_map(|group| &group.replicas);
     let planned: Vec<u64> = planned.filter(|row| row.1 == 3).map(|row| row.0).collect();
-    assert_ne!(before, planned, "the damage was not noticed");
     cluster.crash(3).await;
     cluster.start_some(&[3]).await;
     agree(&cluster).await;
     assert_eq!(replicas(&cluster), before);
     cluster.stop_all().await;
     assert_eq!(cluster.fatal_errors(), Vec::<String>::new());
+    before.iter().filter(|replica| !planned.contains(replica)).count()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn flipped_bit_in_an_entry_gives_its_group_a_new_replica() {
-    flipped_bit_is_healed(BATCH_HEADER_BYTES + 60).await;
+async fn flipped_bit_in_an_entry_that_no_checkpoint_covers_gives_its_group_a_new_replica() {
+    let damage = |cluster: &mut TestCluster| {
+        flip_in_batches_of_entries(cluster, BATCH_HEADER_BYTES + RECORD_HEADER_BYTES);
+        cluster.set_engine(3, Arc::new(MemoryEngine::default()));
+    };
+    assert!(replaced_after(damage).await > 0);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn flipped_bit_in_a_header_gives_every_group_a_new_replica() {
-    flipped_bit_is_healed(20).await;
+async fn flipped_bit_in_a_header_costs_no_replica() {
+    let damage = |cluster: &mut TestCluster| {
+        flip_in_batches_of_entries(cluster, BATCH_HEADER_BYTES + 10);
+        flip_in_batches_of_entries(cluster, 20);
+    };
+    assert_eq!(replaced_after(damage).await, 0);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn unreadable_head_of_the_newest_segment_gives_every_group_a_new_replica() {
+    assert_eq!(replaced_after(|cluster| damage_heads(cluster, 3)).await, 4);
 }
 
 /// What a node stores besides its log: identity and checkpoints.
@@ -132,9 +162,7 @@ async fn damaged_logs_on_a_majority_give_up_nothing_and_go_on_when_one_is_back()
     }
     let sound = files(&cluster.data_dir(2).join("wal"));
     for id in [2, 3] {
-        let batches = record_batches(&cluster.data_dir(id).join("wal"));
-        let (path, at) = &batches[batches.len() / 2];
-        flip_bit(path, at + 20);
+        damage_heads(&cluster, id);
     }
     let before = [2, 3].map(|id| kept(&cluster, id));
     assert!(before.iter().all(|(_, _, has_manifest)| *has_manifest));

@@ -32,7 +32,7 @@ pub(crate) enum BatchKind {
     Head = 1,
     /// Entries and control records.
     Data = 2,
-    /// An empty batch, which proves to recovery that the previous batch was synced.
+    /// Proves to recovery that the previous batch was synced. It is empty, or has the state of every group.
     Mark = 3,
     /// The first block of a file that was preallocated and never used.
     Blank = 4,
@@ -312,14 +312,15 @@ pub(crate) fn is_intact_in_part(part: &[u8], base: u64, offset: u64, header: &Ba
 }
 
 /// Returns the incarnation, number, offset and content size of every valid batch header in a segment, sorted.
-/// Tests use it to choose bytes to corrupt.
+/// Tests use it to choose bytes to corrupt, so marks, which only repeat other records, have a size of 0.
 #[must_use]
 pub fn find_batches(segment: &[u8]) -> Vec<(u64, u64, u64, u32)> {
     let mut found = Vec::new();
     for (at, block) in segment.chunks(BLOCK_BYTES).enumerate() {
         let offset = (at * BLOCK_BYTES) as u64;
         if let Some(header) = BatchHeader::decode(block, offset).filter(|h| h.kind != BatchKind::Blank) {
-            found.push((header.incarnation, header.number, offset, header.content_bytes));
+            let content_bytes = if header.kind == BatchKind::Mark { 0 } else { header.content_bytes };
+            found.push((header.incarnation, header.number, offset, content_bytes));
         }
     }
     found.sort_unstable();

@@ -164,8 +164,8 @@ impl Wal {
         self.sync_in_flight(committer)
     }
 
-    /// Takes a free slot for the next segment, and leaves `reserve` other slots free. Creates files as needed,
-    /// until there are `files_max`.
+    /// Takes a free slot for the next segment, and leaves `reserve` other slots free. Creates files as
+    /// needed, until there are `files_max`.
     pub(super) fn take_slot(
         &self,
         committer: &Committer,
@@ -383,6 +383,9 @@ impl Wal {
             return Ok(());
         }
         committer.builder.begin(incarnation, end);
+        if self.shared.lock().writes_summaries {
+            committer.summarize_if_due();
+        }
         committer.finish(BatchKind::Mark, InFlight::Mark, slot, incarnation);
         self.sync_in_flight(committer)
     }

@@ -12,7 +12,7 @@
 //! nothing else happens until it is durable, so the state is never ahead of the disk by more than that batch.
 
 use super::batch::{self, BatchBuilder, BatchKind};
-use super::head::GroupLogState;
+use super::head::{GROUP_RECORD_BYTES_MAX, GroupLogState};
 use super::index::EntryLocation;
 use super::log_state::LogState;
 use super::move_forward::MovedEntry;
@@ -74,6 +74,8 @@ pub(super) struct Committer {
     pub(super) write_kinds: BTreeSet<WriteKind>,
     /// Whether the newest durable batch is a mark, in which case an idle log need not write another.
     pub(super) ends_with_mark: bool,
+    /// Whether a checkpoint number has been written since the state of all groups last was.
+    is_summary_due: bool,
     /// Whether the in-flight head begins a segment that is for control records only.
     pub(super) begins_reserve: bool,
     /// A reusable buffer for encoding the records of a head.
@@ -105,6 +107,7 @@ impl Committer {
             batch_body_bytes: 0,
             write_kinds: BTreeSet::new(),
             ends_with_mark: false,
+            is_summary_due: false,
             begins_reserve: false,
             scratch: Vec::new(),
         }
@@ -189,6 +192,7 @@ impl Committer {
             let op = queue.pop_front().expect("the loop has just seen this operation");
             self.batch_callbacks.extend(op.done);
         }
+        self.is_summary_due |= self.write_kinds.contains(&WriteKind::Note);
         self.finish(BatchKind::Data, InFlight::Data, slot, incarnation);
     }
 
@@ -208,11 +212,24 @@ impl Committer {
         self.builder.begin(incarnation, 0);
         let header = self.log_state.manifest().encode(&mut self.scratch);
         self.builder.push(&header, &self.scratch);
+        self.push_group_states();
+        incarnation
+    }
+
+    /// Makes the mark that is being built a summary, if one is due and fits into the segment.
+    pub(super) fn summarize_if_due(&mut self) {
+        let bytes_max = batch::HEADER_BYTES + self.log_state.groups.len() * GROUP_RECORD_BYTES_MAX;
+        if self.is_summary_due && bytes_max as u64 <= self.free_bytes() + BLOCK_BYTES as u64 {
+            self.push_group_states();
+        }
+    }
+
+    fn push_group_states(&mut self) {
+        self.is_summary_due = false;
         for (group, written) in &self.log_state.groups {
             let header = GroupLogState::encode(written, *group, &mut self.scratch);
             self.builder.push(&header, &self.scratch);
         }
-        incarnation
     }
 
     /// Copies an entry of an older segment into the head. Returns the record's offset in the new segment.

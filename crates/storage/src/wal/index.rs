@@ -21,6 +21,15 @@ pub(crate) enum EntryLocation {
     Stored { slot: u32, offset: u32 },
     /// Recovery found the record, but its body failed the CRC check.
     Damaged,
+    /// The record was in bytes that recovery could not read, or may have been replaced by one of those. Its
+    /// term is not certain.
+    Lost,
+}
+
+impl EntryLocation {
+    pub(crate) fn is_unreadable(self) -> bool {
+        matches!(self, Self::Damaged | Self::Lost)
+    }
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -37,6 +46,11 @@ pub(crate) struct GroupLog {
     pub(crate) committed: Option<LogPosition>,
     pub(crate) checkpoint_batch: u64,
     pub(crate) quarantined: Option<String>,
+    /// Whether the quarantine is for more than unreadable entries: the vote or the end of the log is
+    /// uncertain.
+    pub(crate) has_lost_state: bool,
+    /// The last of the entries between the purged position and `entries` that no live segment holds.
+    pub(crate) missing_through: Option<LogPosition>,
     /// Whether the group is exempt from a node-wide quarantine.
     pub(crate) is_readmitted: bool,
     purged: Option<LogPosition>,
@@ -53,6 +67,7 @@ impl GroupLog {
             committed: written.committed,
             checkpoint_batch: written.checkpoint_batch,
             quarantined: written.quarantined.clone(),
+            has_lost_state: written.quarantined.is_some(),
             is_readmitted: written.is_readmitted,
             purged: written.purged,
             ..Self::default()
@@ -72,7 +87,7 @@ impl GroupLog {
     pub(crate) fn last(&self) -> Option<LogPosition> {
         match self.entries.back() {
             Some(entry) => Some((entry.term, self.first_index + self.entries.len() as u64 - 1)),
-            None => self.purged,
+            None => self.missing_through.or(self.purged),
         }
     }
 
@@ -98,9 +113,34 @@ impl GroupLog {
     }
 
     pub(crate) fn term_of(&self, index: u64) -> Option<u64> {
-        match self.purged {
-            Some((term, purged)) if purged == index => Some(term),
+        match (self.purged, self.missing_through) {
+            (Some((term, at)), _) | (_, Some((term, at))) if at == index => Some(term),
             _ => self.get(index).map(|entry| entry.term),
+        }
+    }
+
+    /// The index of the last entry that recovery found to be damaged or missing.
+    pub(crate) fn last_unreadable(&self) -> Option<u64> {
+        let indexed = self.iter().rfind(|(_, entry)| entry.location.is_unreadable());
+        indexed.map(|(index, _)| index).or(self.missing_through.map(|(_, index)| index))
+    }
+
+    /// Describes the first entries that recovery found to be damaged or missing.
+    pub(crate) fn describe_unreadable(&self) -> Option<String> {
+        if let Some((_, last)) = self.missing_through {
+            let first = self.purged.map_or(0, |(_, index)| index + 1);
+            return Some(format!("entries {first} to {last} are missing"));
+        }
+        let (index, _) = self.iter().find(|(_, entry)| entry.location.is_unreadable())?;
+        Some(format!("entry {index} is damaged"))
+    }
+
+    /// Marks the entries after index `certain` as lost, or all if that is `None`.
+    pub(crate) fn lose_after(&mut self, certain: Option<u64>) {
+        for (index, entry) in (self.first_index..).zip(&mut self.entries) {
+            if Some(index) > certain {
+                entry.location = EntryLocation::Lost;
+            }
         }
     }
 
@@ -188,6 +228,7 @@ impl GroupLog {
             return 0;
         }
         self.purged = Some(upto);
+        self.missing_through.take_if(|(_, last)| *last <= upto.1);
         let mut freed = 0;
         while let Some(entry) = self.entries.front() {
             if self.first_index > upto.1 {

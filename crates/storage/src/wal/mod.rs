@@ -17,6 +17,8 @@
 //! - The *head* is the first batch of a segment. It lists the older segments that are still needed, and the
 //!   state of every group.
 //! - A *mark* is an empty batch. It proves to recovery that the previous batch was synced.
+//! - A *summary* is a mark that repeats the state of every group, as a head does. Unreadable bytes before it
+//!   cannot hide a vote or the end of a log.
 //! - To *forget* a group is to delete all of its state.
 //!
 //! The WAL starts no thread and reads no clock. [`Wal::commit_pending`], [`Wal::mark_idle`] and
@@ -32,12 +34,14 @@ mod index;
 mod inventory;
 mod lending;
 pub mod log_state;
+mod mend;
 mod move_forward;
 mod options;
 mod read;
 mod record;
 mod recovery;
 mod retire;
+mod salvage;
 mod scrub;
 mod shared;
 mod shrink;
@@ -51,7 +55,8 @@ pub(crate) use lending::{BodyLocation, LoggedEntry};
 pub use options::WalOptions;
 pub use scrub::LogScrub;
 pub use types::{
-    DurableCallback, GroupState, LogEntry, LogPosition, LogPressure, QuarantineReport, WalStats,
+    DurableCallback, GroupState, LogEntry, LogPosition, LogPressure, MissingEntries, QuarantineReport,
+    WalStats,
 };
 
 use crate::disk::{Disk, DiskLock, LockWatch};
@@ -95,7 +100,7 @@ impl Wal {
     }
 
     /// Reports which groups are quarantined because of corruption. Calls for such a group fail with
-    /// [`Error::Quarantined`] until [`Wal::forget`] is called for it.
+    /// [`Error::Quarantined`] until [`Wal::purge_damage`] succeeds or [`Wal::forget`] is called for it.
     pub fn quarantined(&self) -> QuarantineReport {
         let shared = self.shared.lock();
         let groups = shared.groups.iter();
@@ -239,6 +244,12 @@ impl Wal {
         let mut committer = self.committer.lock();
         let result = self.mark_step(&mut committer);
         self.poison_on_error(&mut committer, result)
+    }
+
+    /// From now on, the first mark after a checkpoint number is a summary. So damage that a checkpoint covers
+    /// is followed by one as soon as the log is idle for a moment.
+    pub fn enable_summaries(&self) {
+        self.shared.lock().writes_summaries = true;
     }
 
     /// Preallocates a bounded part of the next segment file by writing zeros. Returns whether there is more

@@ -7,6 +7,7 @@
 
 use super::batch;
 use super::index::{EntryLocation, IndexedEntry};
+use super::mend;
 use super::record::{self, CrcSeed, Decoded, RecordKind};
 use super::shared::Shared;
 use super::types::LogEntry;
@@ -38,6 +39,7 @@ enum LocatedEntry {
 }
 
 /// A byte range of one file that covers nearby records, and is fetched with one read.
+#[derive(Clone)]
 struct Span {
     file: Arc<dyn DiskFile>,
     seed: CrcSeed,
@@ -175,7 +177,15 @@ fn extract(bytes: &Bytes, span: &Span, group: u64, index: u64, entry: &IndexedEn
         return None;
     };
     let at = (u64::from(offset) - span.start) as usize;
-    match record::decode(bytes.get(at..)?, span.seed, offset.into()) {
+    let record = bytes.get(at..)?;
+    match record::decode(record, span.seed, offset.into()) {
+        // Recovery accepts such a record, so a read must as well.
+        Decoded::BadHeader => {
+            let mut mended = record.get(..record::HEADER_BYTES + entry.body_bytes as usize)?.to_vec();
+            let is_mended = mend::record_header(&mut mended, span.seed, offset.into());
+            let span = Span { start: offset.into(), ..span.clone() };
+            is_mended.then(|| extract(&mended.into(), &span, group, index, entry))?
+        }
         Decoded::Valid { header, body, .. }
             if header.kind == RecordKind::Entry
                 && (header.group, header.index, header.term) == (group, index, entry.term) =>

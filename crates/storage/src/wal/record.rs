@@ -37,7 +37,7 @@ pub(crate) enum RecordKind {
     Release = 8,
     /// The list of live segments. Occurs only in a segment's first batch.
     Manifest = 9,
-    /// The full state of one group. Occurs only in a segment's first batch.
+    /// The full state of one group. Occurs only in a segment's first batch, and in marks.
     Group = 10,
 }
 

@@ -88,6 +88,8 @@ pub(super) struct Shared {
     pub(super) damaged: BTreeMap<u64, DamagedSegment>,
     /// For each group with entries in or before the `damaged` segments, the index up to which it must purge.
     pub(super) retire_through: BTreeMap<u64, u64>,
+    /// Whether marks may be summaries.
+    pub(super) writes_summaries: bool,
     pub(super) stats: WalStats,
     /// Wakes the commit loop.
     pub(super) wake: Option<Arc<dyn Fn() + Send + Sync>>,
@@ -115,6 +117,7 @@ impl Shared {
             pressure: None,
             damaged: BTreeMap::new(),
             retire_through: BTreeMap::new(),
+            writes_summaries: false,
             stats: WalStats::default(),
             wake: None,
             last_append_id: 0,
@@ -215,9 +218,13 @@ impl Shared {
     }
 
     pub(super) fn queue_control(&mut self, group: u64, action: LogAction, done: DurableCallback) {
-        let freed = self.apply_control(group, &action);
-        self.cache_bytes -= freed;
+        self.apply_in_memory(group, &action);
         self.pending.push_back(LogOperation { group, action, done: Some(done) });
+    }
+
+    pub(super) fn apply_in_memory(&mut self, group: u64, action: &LogAction) {
+        let freed = self.apply_control(group, action);
+        self.cache_bytes -= freed;
     }
 
     /// Applies a control operation to the state that callers see. Returns the cached bytes that this freed.

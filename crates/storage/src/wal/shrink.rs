@@ -11,8 +11,8 @@ impl Wal {
         self.shared.lock().files.iter().flatten().count() > self.options.budget_segments()
     }
 
-    /// Deletes one file beyond the budget, unless the log is under [pressure](Self::pressure). Returns whether
-    /// it did. Call it only after a calm spell, or a busy log would create the file again at once.
+    /// Deletes one file beyond the budget, unless the log is under [pressure](Self::pressure). Returns
+    /// whether it did. Call it only after a calm spell, or a busy log would create the file again at once.
     ///
     /// # Errors
     /// The errors of [`Wal::commit_pending`].

@@ -8,8 +8,8 @@
 //! Two slots are kept free: one for control records when there is no space for entries, and one for the
 //! segment that recovery starts after a restart.
 //!
-//! A file beyond the budget is *released*: deleted, with an empty `.released` file in its place. That tells it
-//! from a lost file even without the inventory, and lets a later file use the same slot.
+//! A file beyond the budget is *released*: deleted, with an empty `.released` file in its place. That tells
+//! it from a lost file even without the inventory, and lets a later file use the same slot.
 
 use super::batch::{BatchBuilder, BatchKind};
 use super::inventory::{Inventory, SlotUse};
@@ -272,6 +272,14 @@ impl Slots {
 
     /// Takes the next free slot, and makes sure that its file may be overwritten.
     pub(crate) fn take_free(&mut self) -> Result<u32, Error> {
+        // A segment that was cut off may become free before it is retired.
+        for slot in self.free.clone() {
+            if let Some(file) = &self.files[slot as usize]
+                && file.len()? < self.inventory.segment_bytes
+            {
+                self.quarantine(&[slot])?;
+            }
+        }
         for position in 0..self.free.len() {
             let slot = self.free[position];
             match self.spares.replace_if_lent(slot) {

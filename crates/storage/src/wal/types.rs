@@ -59,6 +59,18 @@ impl QuarantineReport {
     }
 }
 
+/// The entries that a damaged log cannot supply. Intact ones after a damaged one count, because they cannot
+/// be applied without it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct MissingEntries {
+    /// The index of the first.
+    pub first: u64,
+    /// The index of the last. `None` if the end of the log is uncertain, so that there may be none.
+    pub last: Option<u64>,
+    /// What is damaged.
+    pub why: String,
+}
+
 /// A request to free space: the log is near or over its budget, and these groups pin its oldest segment.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LogPressure {

@@ -23,6 +23,29 @@ struct RecoveredJson {
     doubtful: Vec<u64>,
     unknown: Vec<String>,
     salvaged: Vec<u64>,
+    damaged_logs: Vec<DamagedLogJson>,
+}
+
+/// The entries of a group that are not in the backup, because they are only in a damaged log.
+#[derive(Serialize)]
+struct DamagedLogJson {
+    group: u64,
+    first_missing: u64,
+    /// `None` if it is unknown whether there were any.
+    last_missing: Option<u64>,
+    why: String,
+}
+
+impl DamagedLogJson {
+    fn describe(&self) -> String {
+        let Self { group, first_missing, last_missing, why } = self;
+        let name = if *group == 0 { "the catalog".to_owned() } else { format!("shard {group}") };
+        let missing = match last_missing {
+            Some(last) => format!("its entries {first_missing} to {last} are missing"),
+            None => format!("any entries from {first_missing} on are missing"),
+        };
+        format!("the log of {name} is damaged ({why}): {missing}, and the backup has the state before them")
+    }
 }
 
 #[derive(Serialize)]
@@ -42,8 +65,15 @@ struct LostJson {
 pub async fn run(args: RecoverArgs, common: &CommonArgs) -> Outcome {
     crate::files::restrict_umask();
     let recovery = Recovery::open(&args.dirs).await.map_err(|error| Failure::new(error.to_string()))?;
-    let RecoveryReport { cluster, shards, lost, incomplete: doubtful, unknown_queues: unknown, salvaged } =
-        recovery.report().clone();
+    let RecoveryReport {
+        cluster,
+        shards,
+        lost,
+        incomplete: doubtful,
+        unknown_queues: unknown,
+        salvaged,
+        damaged_logs,
+    } = recovery.report().clone();
     for (shard, (why, queues)) in &lost {
         let queues = if queues.is_empty() { "no queues".to_owned() } else { queues.join(", ") };
         note(&format!("shard {shard} is lost ({why}); it had {queues}"));
@@ -53,6 +83,14 @@ pub async fn run(args: RecoverArgs, common: &CommonArgs) -> Outcome {
             "shard {shard} has lost some bodies: after the restore, `phalanx cluster scrub` names them"
         ));
     }
+    let damaged_logs = damaged_logs.into_iter().map(|(group, missing)| DamagedLogJson {
+        group,
+        first_missing: missing.first,
+        last_missing: missing.last,
+        why: missing.why,
+    });
+    let damaged_logs: Vec<_> = damaged_logs.collect();
+    damaged_logs.iter().for_each(|log| note(&log.describe()));
     if !doubtful.is_empty() {
         note(
             "fewer than a majority of the replicas were found intact: the latest messages may be missing from the backup",
@@ -83,6 +121,7 @@ pub async fn run(args: RecoverArgs, common: &CommonArgs) -> Outcome {
         doubtful,
         unknown,
         salvaged,
+        damaged_logs,
     };
     show(common.output, &json, || {
         let Created { file, bytes, .. } = &json.created;

@@ -11,6 +11,7 @@
 //! An invalid batch is corruption if something follows it: a later batch of the same incarnation, or a later
 //! segment. Otherwise it is a torn write.
 
+mod gaps;
 mod replay;
 mod scan;
 mod tail_copy;
@@ -80,13 +81,16 @@ pub(super) fn open(disk: Arc<dyn Disk>, dir: &Path, mut options: WalOptions) -> 
     };
     let (incarnation, number) = found.highest_numbers();
     replayed.last_number = replayed.last_number.max(number);
+    if damage.is_some() || replayed.tail.is_none() {
+        replayed.drop_entries();
+    }
     if let Some(why) = damage.or_else(|| replayed.damage.take()) {
         tracing::error!(dir = %dir.display(), why, "the log is damaged: every group of this node is quarantined");
         replayed.quarantine_node(NodeQuarantine { why, before_incarnation: incarnation + 1 });
     }
     for (group, log) in &replayed.groups {
         if let Some(why) = &log.quarantined {
-            tracing::error!(group_id = group, why, "the log of the group is damaged: it is quarantined");
+            tracing::warn!(group_id = group, why, "the log of the group is damaged: it is quarantined");
         }
     }
     start(disk, dir, options, lock, &found, replayed, incarnation + 1)
@@ -169,7 +173,15 @@ impl LogFiles {
     fn newest(&self) -> Result<Option<(u32, &Head)>, String> {
         let newest = self.newest_head();
         let incarnation = newest.map_or(0, |(_, head)| head.incarnation);
+        let listed = newest.map_or(&[][..], |(_, head)| &head.manifest.segments);
         for (slot, probe) in &self.probes {
+            // If the newest batch of a file is of the segment that the head expects there, the replay finds
+            // out what is left of it.
+            match listed.iter().find(|sealed| sealed.slot == *slot) {
+                Some(sealed) if sealed.incarnation == probe.newest().0 => continue,
+                Some(_) => return Err(format!("segment file {} has been overwritten", slot_name(*slot))),
+                None => {}
+            }
             let SegmentProbe::Damaged { newest_batch, why, harmless } = probe else {
                 continue;
             };
@@ -227,7 +239,7 @@ fn start(
     replayed: Replayed,
     incarnation: u64,
 ) -> Result<Wal, Error> {
-    let Replayed { mut log_state, mut groups, tail, last_number, damage: _ } = replayed;
+    let Replayed { mut log_state, mut groups, tail, last_number, damaged_segments, damage: _ } = replayed;
     let mut files: Files = vec![None; found.inventory.slots.len()];
     for (slot, file) in &found.files {
         files[*slot as usize] = Some(file.clone());
@@ -236,7 +248,7 @@ fn start(
     if !found.inventory_is_current {
         slots.save_inventory()?;
     }
-    let unusable = found.unusable_slots(&log_state);
+    let mut unusable = found.unusable_slots(&log_state);
     let protected_slots = found.protected_slots();
     let unused = |slot: &u32| !protected_slots.contains(slot) && !unusable.contains(slot);
     slots.free = found.files.keys().copied().filter(unused).collect();
@@ -268,6 +280,7 @@ fn start(
         tail_copy::add_copied(&mut committer.log_state, &moved);
         // An empty batch after the head proves to the next recovery that the head was synced.
         wal.mark_step(&mut committer)?;
+        unusable.extend(wal.schedule_retirement(&committer, damaged_segments));
         wal.free_unneeded(&committer, &unusable);
         // The corrupt files are renamed last. Until the new head is durable, they are the only sign of the
         // corruption.
@@ -281,6 +294,21 @@ fn start(
 }
 
 impl Wal {
+    /// Schedules the damaged segments that the new head lists for [`Wal::retire_step`]. Returns the slots of
+    /// the others.
+    fn schedule_retirement(&self, committer: &Committer, damaged: BTreeMap<u32, (u64, String)>) -> Vec<u32> {
+        let mut unneeded = Vec::new();
+        for (slot, (incarnation, why)) in damaged {
+            tracing::warn!(file = slot_name(slot), why, "a segment of the log is damaged");
+            if committer.log_state.segments.iter().any(|segment| segment.slot == slot) {
+                self.shared.lock().record_damage(slot, incarnation, why);
+            } else {
+                unneeded.push(slot);
+            }
+        }
+        unneeded
+    }
+
     /// Frees every slot that the new, durable head does not list, except for the `unusable` ones.
     fn free_unneeded(&self, committer: &Committer, unusable: &[u32]) {
         let live = |slot: u32| committer.log_state.segments.iter().any(|segment| segment.slot == slot);

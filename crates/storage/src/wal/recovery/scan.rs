@@ -8,6 +8,7 @@ use crate::error::Error;
 use crate::format::BLOCK_BYTES;
 use crate::wal::batch::{self, BatchHeader, BatchKind, BatchRecord};
 use crate::wal::head::Manifest;
+use crate::wal::mend;
 use crate::wal::record::RecordKind;
 use phalanx_canary::Canary;
 
@@ -74,8 +75,7 @@ pub(super) fn probe(file: &dyn DiskFile, slot: u32, segment_bytes: u64) -> Resul
         let newest_batch = newest_batch(file, bytes)?;
         return Ok(SegmentProbe::Damaged { newest_batch, why, harmless: false });
     }
-    let first = load(file, BLOCK_BYTES as u64)?;
-    let header = BatchHeader::decode(&first, 0);
+    let header = mend::batch_header(&mut load(file, BLOCK_BYTES as u64)?, 0);
     match header.filter(|header| header.slot == slot) {
         Some(header) if header.kind == BatchKind::Blank => Ok(SegmentProbe::Blank),
         Some(header) if header.kind == BatchKind::Head && header.extent() <= bytes => {
@@ -83,15 +83,21 @@ pub(super) fn probe(file: &dyn DiskFile, slot: u32, segment_bytes: u64) -> Resul
         }
         _ => {
             let newest_batch = newest_batch(file, bytes)?;
-            let harmless = header.is_none() && is_one_bit_off(&first, slot);
-            Ok(SegmentProbe::Damaged { newest_batch, why: "its first header is damaged".into(), harmless })
+            Ok(SegmentProbe::Damaged {
+                newest_batch,
+                why: "its first header is damaged".into(),
+                harmless: false,
+            })
         }
     }
 }
 
 /// Classifies a file whose first batch header is that of a head.
 fn probe_head(file: &dyn DiskFile, header: &BatchHeader, bytes: u64) -> Result<SegmentProbe, Error> {
-    let contents = load(file, header.extent())?;
+    let mut contents = load(file, header.extent())?;
+    if !batch::is_intact(&contents, 0, header) {
+        mend::records(&mut contents, 0, header);
+    }
     let incarnation = header.incarnation;
     let number = header.number;
     let manifest = batch::records(&contents, 0, header).next().and_then(|item| match item {
@@ -143,26 +149,14 @@ fn newest_batch(file: &dyn DiskFile, bytes: u64) -> Result<Option<(u64, u64)>, E
     Ok(newest)
 }
 
-/// True if a batch of this incarnation with a higher number starts at or after `from`.
-pub(super) fn has_later_batch(contents: &[u8], from: u64, incarnation: u64, number: u64) -> bool {
+/// The offset and number of the first batch of this incarnation, at or after `from`, with a higher number.
+pub(super) fn later_batch(contents: &[u8], from: u64, incarnation: u64, number: u64) -> Option<(u64, u64)> {
     if Canary::RottenAsTorn.is_planted() {
-        return false;
+        return None;
     }
-    let rest = contents.get(from as usize..).unwrap_or(&[]);
-    rest.chunks(BLOCK_BYTES).enumerate().any(|(at, block)| {
-        BatchHeader::decode(block, from + (at * BLOCK_BYTES) as u64)
-            .is_some_and(|header| header.incarnation == incarnation && header.number > number)
-    })
-}
-
-/// True if flipping one bit gives a valid first header for this slot, in which case it is known what the file
-/// was. Any other corruption may hide a newer segment.
-fn is_one_bit_off(first: &[u8], slot: u32) -> bool {
-    let mut block = first.get(..batch::HEADER_BYTES).unwrap_or(&[]).to_vec();
-    (0..block.len() * 8).any(|bit| {
-        block[bit / 8] ^= 1 << (bit % 8);
-        let header = BatchHeader::decode(&block, 0);
-        block[bit / 8] ^= 1 << (bit % 8);
-        header.is_some_and(|h| h.slot == slot && matches!(h.kind, BatchKind::Head | BatchKind::Blank))
+    let rest = contents.get(from as usize..)?;
+    (from..).step_by(BLOCK_BYTES).zip(rest.chunks(BLOCK_BYTES)).find_map(|(offset, block)| {
+        let header = BatchHeader::decode(block, offset)?;
+        (header.incarnation == incarnation && header.number > number).then_some((offset, header.number))
     })
 }

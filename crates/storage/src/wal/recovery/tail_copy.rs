@@ -5,7 +5,6 @@
 //! segment.
 
 use super::replay::Tail;
-use crate::wal::batch::{self, BatchHeader, BatchRecord};
 use crate::wal::committer::Committer;
 use crate::wal::index::{EntryLocation, GroupLog, IndexedEntry};
 use crate::wal::log_state::LogState;
@@ -18,6 +17,7 @@ pub(super) struct CopiedEntry {
     group: u64,
     position: LogPosition,
     offset: u32,
+    body_bytes: u32,
 }
 
 /// Removes the entries to copy from the log state, and seals their segment just before them, or drops the
@@ -41,7 +41,8 @@ pub(super) fn take_tail(
         for (index, entry, offset) in
             last_entries_in(log, tail.slot).take_while(|(_, _, offset)| u64::from(*offset) >= from)
         {
-            copied.push(CopiedEntry { group: *group, position: (entry.term, index), offset });
+            let position = (entry.term, index);
+            copied.push(CopiedEntry { group: *group, position, offset, body_bytes: entry.body_bytes });
             first = Some(index);
         }
         if let Some(first) = first {
@@ -64,7 +65,10 @@ pub(super) fn take_tail(
 fn last_entries_in(log: &GroupLog, slot: u32) -> impl Iterator<Item = (u64, &IndexedEntry, u32)> {
     log.iter().rev().map_while(move |(index, entry)| match entry.location {
         EntryLocation::Stored { slot: at, offset } if at == slot => Some((index, entry, offset)),
-        EntryLocation::Stored { .. } | EntryLocation::Waiting(_) | EntryLocation::Damaged => None,
+        EntryLocation::Stored { .. }
+        | EntryLocation::Waiting(_)
+        | EntryLocation::Damaged
+        | EntryLocation::Lost => None,
     })
 }
 
@@ -84,9 +88,9 @@ pub(super) fn write_head(
 ) {
     let incarnation = committer.begin_head();
     if let Some(tail) = tail {
-        let bodies = bodies(tail, moved);
         for entry in moved {
-            let body = bodies.get(&entry.offset).copied().expect("the replay has just read this record");
+            // The replay has verified these bytes.
+            let body = &tail.contents[entry.offset as usize + HEADER_BYTES..][..entry.body_bytes as usize];
             let header = RecordHeader::at(RecordKind::Entry, entry.group, entry.position);
             let offset = committer.push_moved(&header, body) as u32;
             let log = groups.get_mut(&entry.group).expect("moves come from these groups");
@@ -94,29 +98,6 @@ pub(super) fn write_head(
         }
     }
     committer.finish_head(slot, incarnation);
-}
-
-/// The bodies of the records to copy, by offset.
-fn bodies<'a>(tail: &'a Tail, moved: &[CopiedEntry]) -> BTreeMap<u32, &'a [u8]> {
-    let mut bodies = BTreeMap::new();
-    let mut at = 0;
-    if moved.is_empty() {
-        return bodies;
-    }
-    while at < tail.end {
-        let Some(header) = BatchHeader::decode(&tail.contents[at as usize..], at) else {
-            break;
-        };
-        for item in batch::records(&tail.contents, at, &header) {
-            if let BatchRecord::Valid { offset, header, body } = item
-                && header.kind == RecordKind::Entry
-            {
-                bodies.insert(offset as u32, body);
-            }
-        }
-        at += header.extent();
-    }
-    bodies
 }
 
 /// Adds the copied entries to the log state, once the head is durable.

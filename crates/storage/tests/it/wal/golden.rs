@@ -78,3 +78,32 @@ fn version_1_is_read_for_ever() {
     disk.kill();
     check_state(&open(&disk));
 }
+
+/// A segment whose second mark is a summary.
+fn script_with_summary(disk: &SimDisk) {
+    let wal = open(disk);
+    wal.enable_summaries();
+    wal.save_vote(1, "a vote".into(), expect_ok());
+    wal.append(1, entries(1, 0..=1, 2, 40), expect_ok()).unwrap();
+    wal.save_checkpoint_batch(1, 77, expect_ok());
+    commit_all(&wal);
+    wal.mark_idle().unwrap();
+}
+
+#[test]
+fn a_summary_is_written_as_it_was_and_replaces_the_batch_before_it() {
+    let disk = SimDisk::new(0);
+    script_with_summary(&disk);
+    let written = trimmed(disk.contents(&file("00000000.seg")).unwrap());
+    let path = golden("summary.seg");
+    if std::env::var_os("PHALANX_WRITE_GOLDEN").is_some() && !path.exists() {
+        std::fs::write(&path, &written).unwrap();
+    }
+    assert!(written == std::fs::read(&path).unwrap(), "a new format needs a new version");
+    // The head and its mark come before the batch with the records.
+    disk.write_durably(&file("00000000.seg"), 2 * 4096, &[0; 4096]);
+    let wal = open(&disk);
+    assert!(wal.purge_damage(1, (2, 1), expect_ok()));
+    assert_eq!(wal.state(1).vote.as_deref(), Some(&b"a vote"[..]));
+    assert_eq!(wal.state(1).checkpoint_batch, 77);
+}

@@ -1,6 +1,7 @@
 //! The write-ahead log.
 
 mod basics;
+mod covered;
 mod crash;
 mod faults;
 mod full;

@@ -80,7 +80,8 @@ fn entries_that_are_new_too_many_or_being_changed_are_not_moved() {
     assert_eq!(read_all(&open(&disk), STUCK), expected);
 }
 
-/// Two groups keep the oldest segment of a log on a full disk, and a vote waits behind entries that find no space.
+/// Two groups keep the oldest segment of a log on a full disk, and a vote waits behind entries that find no
+/// space.
 fn with_blocked_vote(disk: &SimDisk) -> Wal {
     let wal = with_stuck_group(disk);
     wal.append(ALSO_STUCK, entries(ALSO_STUCK, 1..=2, 1, 100), expect_ok()).unwrap();

@@ -1,6 +1,7 @@
 //! Flipped bits and truncated, lost or overwritten files are harmless or lead to a quarantine; the log is
 //! never silently shorter. J3, J7, J8.
 
+use super::covered::flip_two_bits;
 use super::driver::{Driver, cases};
 use super::layout::{Region, incarnation, regions};
 use super::model::{State, observe, summary};
@@ -91,8 +92,8 @@ fn newest(disk: &SimDisk) -> PathBuf {
 }
 
 #[test]
-fn j7_a_flip_in_every_region_is_harmless_or_quarantined() {
-    let (mut equal, mut groups, mut node) = (0, 0, 0);
+fn j7_a_flip_in_every_region_is_harmless_or_quarantines_one_group() {
+    let (mut equal, mut groups) = (0, 0);
     for seed in 0..cases(1) {
         let (disk, state) = stopped_log(seed);
         for path in files(&disk) {
@@ -118,13 +119,13 @@ fn j7_a_flip_in_every_region_is_harmless_or_quarantined() {
                 let context = format!("seed {seed}, flip in {} at {offset}", path.display());
                 match check_damaged(&fork, &state, &context) {
                     Outcome::Equal => equal += 1,
-                    Outcome::Groups(_) => groups += 1,
-                    Outcome::Node => node += 1,
+                    Outcome::Groups(one) if one.len() == 1 => groups += 1,
+                    worse => panic!("{context}: {worse:?}"),
                 }
             }
         }
     }
-    assert!(equal > 100 && groups > 50 && node > 100, "equal {equal}, groups {groups}, node {node}");
+    assert!(equal > 100 && groups > 50, "equal {equal}, groups {groups}");
 }
 
 #[test]
@@ -177,7 +178,7 @@ fn j7_a_flip_in_the_newest_batch_is_damage_once_it_is_marked() {
     let state = observe(&open(&disk.fork(2)));
     assert_eq!(check_damaged(&fork, &state, "body"), Outcome::Groups(vec![2]));
     let fork = disk.fork(1);
-    fork.flip_bit(&path, body as u64 - 20, 0);
+    flip_two_bits(&fork, &path, body - 20);
     assert_eq!(check_damaged(&fork, &state, "record header"), Outcome::Node);
     let fork = disk.fork(1);
     let Some(Region::BatchHeader(header)) =
@@ -185,7 +186,7 @@ fn j7_a_flip_in_the_newest_batch_is_damage_once_it_is_marked() {
     else {
         panic!("no header")
     };
-    fork.flip_bit(&path, header.start as u64 + 30, 0);
+    flip_two_bits(&fork, &path, header.start + 30);
     assert_eq!(check_damaged(&fork, &state, "batch header"), Outcome::Node);
 }
 
@@ -318,7 +319,7 @@ fn j8_a_quarantined_node_takes_groups_back_one_by_one() {
 #[test]
 fn a_crash_while_a_node_is_quarantined_never_ends_in_an_empty_log() {
     let (stopped_disk, state) = stopped_log(5);
-    stopped_disk.flip_bit(&newest(&stopped_disk), 20, 3);
+    flip_two_bits(&stopped_disk, &newest(&stopped_disk), 20);
     for cut in 0..60 {
         for seed in 0..cases(4) {
             let disk = stopped_disk.fork(cut * 100 + seed);
