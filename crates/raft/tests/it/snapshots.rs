@@ -104,6 +104,7 @@ fn a_checkpoint_that_became_durable_before_the_log_dropped_what_it_contradicts_o
     let follower = cluster.others(cluster.leader(1))[0];
     cluster.checkpoint(follower, 1);
     let index = cluster.status(follower, 1).checkpoint;
+    cluster.flush_logs();
     cluster.kill(follower);
     // If the checkpoint became durable before the log did, a power cut leaves the obsolete end of an older
     // term in the log.
@@ -139,8 +140,11 @@ fn a_log_near_its_budget_is_relieved_by_checkpoints() {
     cluster.send(2, 3, b"old");
     cluster.send_many(1, 32, sends / 32, &body);
     for group in cluster.groups.clone() {
-        let status = cluster.agree(group);
-        assert!(status.purged > 0, "{status:?}");
+        cluster.agree(group);
     }
+    // Four budgets have passed through a majority of the logs, so those have purged both groups.
+    let has_purged = |id: &u64| cluster.groups.iter().all(|group| cluster.status(*id, *group).purged > 0);
+    eventually("Raft knows of the purges", || ((1..=3).filter(has_purged).count() >= 2).then_some(()));
+    assert!((1..=3).all(|id| cluster.sent_total(id, 1) == sends as u64));
     cluster.no_fatal();
 }

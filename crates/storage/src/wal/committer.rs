@@ -12,7 +12,7 @@
 //! nothing else happens until it is durable, so the state is never ahead of the disk by more than that batch.
 
 use super::batch::{self, BatchBuilder, BatchKind};
-use super::head::GroupLogState;
+use super::head::{GROUP_RECORD_BYTES_MAX, GroupLogState};
 use super::index::EntryLocation;
 use super::log_state::LogState;
 use super::move_forward::MovedEntry;
@@ -74,6 +74,10 @@ pub(super) struct Committer {
     pub(super) write_kinds: BTreeSet<WriteKind>,
     /// Whether the newest durable batch is a mark, in which case an idle log need not write another.
     pub(super) ends_with_mark: bool,
+    /// Whether a checkpoint number has been written since the state of all groups last was.
+    is_summary_due: bool,
+    /// Whether the in-flight head begins a segment that is for control records only.
+    pub(super) begins_reserve: bool,
     /// A reusable buffer for encoding the records of a head.
     scratch: Vec<u8>,
 }
@@ -103,6 +107,8 @@ impl Committer {
             batch_body_bytes: 0,
             write_kinds: BTreeSet::new(),
             ends_with_mark: false,
+            is_summary_due: false,
+            begins_reserve: false,
             scratch: Vec::new(),
         }
     }
@@ -186,6 +192,7 @@ impl Committer {
             let op = queue.pop_front().expect("the loop has just seen this operation");
             self.batch_callbacks.extend(op.done);
         }
+        self.is_summary_due |= self.write_kinds.contains(&WriteKind::Note);
         self.finish(BatchKind::Data, InFlight::Data, slot, incarnation);
     }
 
@@ -205,11 +212,24 @@ impl Committer {
         self.builder.begin(incarnation, 0);
         let header = self.log_state.manifest().encode(&mut self.scratch);
         self.builder.push(&header, &self.scratch);
+        self.push_group_states();
+        incarnation
+    }
+
+    /// Makes the mark that is being built a summary, if one is due and fits into the segment.
+    pub(super) fn summarize_if_due(&mut self) {
+        let bytes_max = batch::HEADER_BYTES + self.log_state.groups.len() * GROUP_RECORD_BYTES_MAX;
+        if self.is_summary_due && bytes_max as u64 <= self.free_bytes() + BLOCK_BYTES as u64 {
+            self.push_group_states();
+        }
+    }
+
+    fn push_group_states(&mut self) {
+        self.is_summary_due = false;
         for (group, written) in &self.log_state.groups {
             let header = GroupLogState::encode(written, *group, &mut self.scratch);
             self.builder.push(&header, &self.scratch);
         }
-        incarnation
     }
 
     /// Copies an entry of an older segment into the head. Returns the record's offset in the new segment.
@@ -235,11 +255,27 @@ impl Committer {
         batch::HEADER_BYTES as u64 + bytes
     }
 
+    /// Applies the purges and truncations at the front of `queue`, so that the next head already frees their
+    /// segments. The current segment must be full, which makes that head the next write. Their records follow
+    /// it as usual, and change nothing more.
+    pub(super) fn apply_removals_early(&mut self, queue: &VecDeque<LogOperation>) {
+        for op in queue {
+            match op.action {
+                LogAction::Append { .. } | LogAction::Forget | LogAction::Release => return,
+                LogAction::Purge(_) | LogAction::Truncate(_) => {
+                    apply_control(&mut self.log_state, op.group, &op.action);
+                }
+                LogAction::Vote(_) | LogAction::Committed(_) | LogAction::Checkpoint(_) => {}
+            }
+        }
+    }
+
     /// Takes the operations that may be written ahead of entries for which there is no space: they do not
     /// depend on those entries, and they help to free space.
     ///
     /// Purges and checkpoint numbers may pass entries and truncations of their own group. A vote may not pass
-    /// its group's entries: once a vote is durable, everything that the group wrote before it must be.
+    /// its group's entries: once a vote is durable, everything that the group wrote before it must be. Nor
+    /// may a truncation, which is meant to remove them.
     /// Nothing passes a `forget` of its group, because what follows it belongs to a new incarnation.
     pub(super) fn take_urgent(&mut self) -> VecDeque<LogOperation> {
         let mut urgent = VecDeque::new();
@@ -250,15 +286,12 @@ impl Committer {
         for op in std::mem::take(&mut self.backlog) {
             let group = op.group;
             let may_pass = match op.action {
-                LogAction::Vote(_) => {
+                LogAction::Vote(_) | LogAction::Truncate(_) => {
                     !forgotten_groups.contains(&group) && !groups_with_entries.contains(&group)
                 }
                 LogAction::Purge(_) | LogAction::Checkpoint(_) => !forgotten_groups.contains(&group),
                 LogAction::Forget => !waiting_groups.contains(&group),
-                LogAction::Append { .. }
-                | LogAction::Truncate(_)
-                | LogAction::Committed(_)
-                | LogAction::Release => false,
+                LogAction::Append { .. } | LogAction::Committed(_) | LogAction::Release => false,
             };
             if may_pass {
                 urgent.push_back(op);

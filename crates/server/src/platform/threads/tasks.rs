@@ -103,8 +103,11 @@ async fn commit_loop(
         }
         prepared &= !wal.is_full();
         if !marked {
-            wal.mark_idle()?;
-            marked = true;
+            marked = match wal.mark_idle() {
+                Ok(()) => true,
+                Err(phalanx_storage::Error::DiskFull { .. }) => false,
+                Err(error) => return Err(error),
+            };
             // The mark is synced, too, and the next batch waits for that.
             tokio::time::sleep(sync_time()).await;
         }

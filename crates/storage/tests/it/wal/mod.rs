@@ -1,8 +1,10 @@
 //! The write-ahead log.
 
 mod basics;
+mod covered;
 mod crash;
 mod faults;
+mod full;
 mod golden;
 mod move_forward;
 mod recycled;
