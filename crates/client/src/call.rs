@@ -41,8 +41,8 @@ pub(crate) struct Call<'a> {
     pub(crate) deadline: Instant,
     /// Timeout of the first attempt.
     pub(crate) attempt_max: Duration,
-    /// Whether a slow response suggests that the leader is lost. `false` for long polls.
-    pub(crate) expects_prompt_reply: bool,
+    /// How long a long poll may be silent before that suggests a lost leader or a slow cluster.
+    pub(crate) poll_wait: Duration,
     /// Set once an attempt may have been executed without a response.
     pub(crate) outcome_unknown: Option<&'a AtomicBool>,
 }
@@ -78,9 +78,8 @@ impl Shared {
                 outcome = tokio::time::timeout_at(until, rpc(target.clone(), until)) => match outcome {
                     Ok(Ok(response)) => {
                         self.router.record_success(&target);
-                        if call.expects_prompt_reply {
-                            self.stall_backoff.record(begin.elapsed(), self.settings.stall_timeout);
-                        }
+                        let waited = begin.elapsed().saturating_sub(call.poll_wait);
+                        self.stall_backoff.record(waited, self.settings.stall_timeout);
                         return Ok(response.into_inner());
                     }
                     Ok(Err(status)) => Failure::from_status(&status),
@@ -144,7 +143,10 @@ impl Shared {
     /// Resolves when another node leads the queue of this call.
     fn leader_changed<'a>(&'a self, call: Call<'a>, target: &'a Target) -> BoxFuture<'a, ()> {
         match call.queue {
-            Some(queue) if call.only_target.is_none() && call.expects_prompt_reply => Box::pin(async move {
+            Some(queue) if call.only_target.is_none() => Box::pin(async move {
+                if !call.poll_wait.is_zero() {
+                    tokio::time::sleep(call.poll_wait).await;
+                }
                 let mut leader_probe = LeaderProbe::new(&self.router, queue, target);
                 leader_probe.set_waiting(true);
                 leader_probe.leader_changed().await;

@@ -327,7 +327,7 @@ impl Shared {
             idempotency,
             deadline: Instant::now() + self.settings.request_deadline,
             attempt_max: if is_only_attempt { self.settings.request_deadline } else { self.attempt_max() },
-            expects_prompt_reply: true,
+            poll_wait: Duration::ZERO,
             outcome_unknown: None,
         }
     }

@@ -183,7 +183,7 @@ impl Client {
         let mut call = self.shared.to_queue(key, Idempotency::Idempotent);
         call.deadline += wait;
         call.attempt_max += wait;
-        call.expects_prompt_reply = wait.is_zero();
+        call.poll_wait = wait;
         let response = self.shared.call(call, |target, _| {
             let wait_ms = to_millis(until.saturating_duration_since(Instant::now()));
             let request = v1::HoldGroupRequest { wait_ms, ..request.clone() };

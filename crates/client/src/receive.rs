@@ -276,7 +276,7 @@ impl Shared {
         let mut call = self.to_queue(queue, Idempotency::Idempotent);
         call.deadline += wait;
         call.attempt_max += wait;
-        call.expects_prompt_reply = wait.is_zero();
+        call.poll_wait = wait;
         call.outcome_unknown = Some(&repeated);
         let response = self
             .call(call, |target, _| {

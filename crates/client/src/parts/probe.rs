@@ -63,7 +63,7 @@ impl Shared {
             let mut call = shared.to_queue(&part, Idempotency::ReadOnly);
             call.deadline = call.deadline.min(Instant::now() + call.attempt_max) + wait;
             call.attempt_max += wait;
-            call.expects_prompt_reply = wait.is_zero();
+            call.poll_wait = wait;
             shared
                 .call(call, |target, _| {
                     let request = v1::ReceiveRequest {

@@ -214,7 +214,7 @@ impl TopicLog {
         let mut call = self.call(Idempotency::ReadOnly);
         call.deadline += wait;
         call.attempt_max += wait;
-        call.expects_prompt_reply = wait.is_zero();
+        call.poll_wait = wait;
         let response = self.client.shared.call(call, |target, _| {
             let (namespace, topic) = self.names();
             let wait_ms = to_millis(until.saturating_duration_since(Instant::now()));
