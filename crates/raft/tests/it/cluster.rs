@@ -361,6 +361,11 @@ impl Cluster {
         Over(over)
     }
 
+    /// Makes each write to a running node's log take this much longer.
+    pub fn slow_down(&self, id: u64, delay: Duration) {
+        self.node(id).running.as_ref().expect("a running node").committer.slow_down(delay);
+    }
+
     /// Shuts a node down normally.
     pub fn stop(&mut self, id: u64) {
         let groups = self.groups_of(id);

@@ -14,6 +14,8 @@ const FULL_PAUSE: Duration = Duration::from_millis(10);
 struct State {
     pending: bool,
     stop: bool,
+    /// How much longer each write takes.
+    delay: Duration,
 }
 
 /// Commits what waits, until it is dropped; then nothing more, as if the process had died.
@@ -47,6 +49,8 @@ impl Committer {
                     state.pending = false;
                 }
                 loop {
+                    let delay = inner.0.lock().delay;
+                    std::thread::sleep(delay);
                     match wal.commit_pending() {
                         Ok(true) => {}
                         Ok(false) => break,
@@ -62,6 +66,11 @@ impl Committer {
             }
         });
         Self { signal, thread: Some(thread), wake }
+    }
+
+    /// Makes each write take this much longer.
+    pub fn slow_down(&self, delay: Duration) {
+        self.signal.0.lock().delay = delay;
     }
 
     /// The function that wakes it when the log has work.

@@ -116,6 +116,37 @@ fn a_leader_without_its_quorum_never_says_done() {
 }
 
 #[test]
+fn a_leader_without_its_quorum_gives_up_its_term_and_keeps_no_proposal_waiting() {
+    let options = RaftOptions { proposal_timeout: Duration::from_secs(3600), ..quiet() };
+    let mut cluster = Cluster::start(1, options);
+    cluster.send(1, 3, b"before");
+    let leader = cluster.leader(1);
+    let term = cluster.status(leader, 1).term;
+    for id in cluster.others(leader) {
+        cluster.kill(id);
+    }
+    let outcome = cluster.block_on(propose_once(&cluster.group(leader, 1), &cluster.new_send(b"isolated")));
+    assert!(outcome.is_err());
+    eventually("it knows no leader", || cluster.status(leader, 1).leader.is_none().then_some(()));
+    assert!(cluster.status(leader, 1).term > term);
+    // It may have the longest log, so the group needs it as its next leader.
+    cluster.boot(cluster.others(leader)[0]);
+    cluster.send(1, 3, b"after");
+}
+
+#[test]
+fn followers_whose_syncs_outlast_the_election_timeout_elect_a_leader() {
+    let mut cluster = Cluster::start(1, quiet());
+    cluster.send(1, 1, b"before");
+    let leader = cluster.leader(1);
+    for id in cluster.others(leader) {
+        cluster.slow_down(id, quiet().election_max);
+    }
+    cluster.kill(leader);
+    cluster.send(1, 1, b"after");
+}
+
+#[test]
 fn a_read_sees_what_was_acknowledged_before_it() {
     let cluster = Cluster::start(1, quiet());
     let leader = cluster.leader(1);

@@ -5,6 +5,7 @@ use std::time::Duration;
 use phalanx_raft::{ChangeStep, ProposeError, RaftOptions, TargetReplica};
 use phalanx_state_machine::command::{CheckDigest, CommandKind};
 use phalanx_state_machine::reply::Reply;
+use phalanx_storage::wal::WalOptions;
 
 use crate::cluster::{Cluster, eventually, propose_once, quiet, replica_of};
 
@@ -244,4 +245,24 @@ fn group_that_stands_still_although_the_log_works_ends_its_process() {
     });
     assert!(why.contains("has not answered"), "{why}");
     drop(waits);
+}
+
+#[test]
+fn follower_whose_disk_is_slower_than_its_load_keeps_its_process() {
+    let options =
+        RaftOptions { watchdog_interval: Duration::from_millis(50), append_entries_max: 1, ..quiet() };
+    // Each write takes one entry, and the Raft task waits for room with all the others in its queue.
+    let wal_options = WalOptions {
+        segment_bytes: 1 << 20,
+        budget_bytes: 16 << 20,
+        batch_bytes_max: 16 << 10,
+        pending_bytes_max: 16 << 10,
+        ..WalOptions::small()
+    };
+    let cluster = Cluster::start_with(1, options, wal_options);
+    let follower = cluster.others(cluster.leader(1))[0];
+    cluster.slow_down(follower, Duration::from_millis(60));
+    cluster.send(1, 80, &[b'x'; 12 << 10]);
+    cluster.agree(1);
+    cluster.no_fatal();
 }

@@ -220,3 +220,28 @@ impl axum::serve::Listener for Incoming {
         Ok(self.address.clone())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Whether the log counts as stalled at the end of each of these steps of its committer.
+    fn stalls(steps_s: &[u32]) -> Vec<bool> {
+        let zero = Duration::ZERO;
+        let mut progress =
+            LastProgress { event_loop: zero, log_stall: zero, past_log_stall: zero, log_heartbeat: 0 };
+        let step = |(heartbeat, seconds): (u64, &u32)| {
+            (0..=2 * seconds).for_each(|_| progress.observe_log(heartbeat));
+            progress.is_log_stalled()
+        };
+        (1..).zip(steps_s).map(step).collect()
+    }
+
+    #[test]
+    fn a_slow_log_gets_more_time_than_a_fast_one_before_it_counts_as_stalled() {
+        assert_eq!(stalls(&[0, 8]), [false, true]);
+        assert_eq!(stalls(&[2, 8, 20]), [false, false, true]);
+        let fast_again = stalls(&[&[2][..], &[0; 10], &[8]].concat());
+        assert_eq!(fast_again.last(), Some(&true));
+    }
+}

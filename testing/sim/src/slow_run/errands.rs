@@ -6,8 +6,8 @@ use std::fmt::Display;
 use std::rc::Rc;
 use std::time::Duration;
 
-use futures::TryStreamExt as _;
-use phalanx_client::{Client, Consumer, Delivery, Message, QueueSettings};
+use futures::{TryFutureExt as _, TryStreamExt as _};
+use phalanx_client::{Client, Consumer, Delivery, Error, Message, QueueSettings};
 
 use crate::script::Outcome;
 use crate::trace;
@@ -66,7 +66,12 @@ impl Errands {
         let rejected = self.next(&mut consumer, &second).await?;
         let settled = futures::future::try_join(acknowledged.ack(), rejected.reject());
         self.timed("settle on a stream", settled).await?;
-        self.timed("close the consumer", consumer.close()).await?;
+        // A close has a short deadline of its own, which a change of the leader may use up.
+        let closed = consumer.close().or_else(async |error| match error {
+            Error::OutcomeUnknown { .. } => Ok(()),
+            error => Err(error),
+        });
+        self.timed("close the consumer", closed).await?;
         self.take(&client, FAILED, &second).await
     }
 
