@@ -393,6 +393,13 @@ pub fn reason_of(status: &Status) -> Option<String> {
     (info.domain == DOMAIN).then_some(info.reason)
 }
 
+/// The current version that a `VERSION_MISMATCH` names; `None` for any other status.
+#[must_use]
+pub fn actual_version(status: &Status) -> Option<u64> {
+    let info = status.get_details_error_info().filter(|_| has_reason(status, Reason::VersionMismatch))?;
+    info.metadata.get("actual")?.parse().ok()
+}
+
 /// Whether a status carries this reason.
 #[must_use]
 pub fn has_reason(status: &Status, reason: Reason) -> bool {

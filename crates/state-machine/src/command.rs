@@ -56,8 +56,8 @@ pub use selectors::{AssignSelected, SelectedMessages};
 pub use settings::{Backoff, Growth, Overflow, QueueSettings, SETTING_RULES, SettingRule, SettingScope};
 pub use shards::{AddShards, DependOn, Founder, NewShard, OpenShard};
 pub use topics::{
-    Backlog, ChunkMatches, Inbox, Mark, ParkUndeliverable, Replay, Seek, Source, TopicPosition,
-    TopicPositionKind, Transfer, TransferMessage, TransferTimes, Transferred,
+    Backlog, ChunkMatches, ForgetSources, Inbox, Mark, ParkUndeliverable, Replay, Seek, Source,
+    TopicPosition, TopicPositionKind, Transfer, TransferMessage, TransferTimes, Transferred,
 };
 
 use crate::ids::{QueueUid, ReplicaId, Sequence, TimestampMs, Token};
@@ -110,7 +110,8 @@ pub struct Command {
         oneof = "CommandKind",
         tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, \
                 26, 27, 28, 29, 30, 31, 32, 34, 35, 36, 37, 38, 39, 40, 41, 42, 43, 44, 45, 46, 47, 48, \
-                49, 50, 51, 52, 53, 54, 55, 58, 59, 60, 61, 62, 63, 64, 65, 70, 71, 78, 79, 80, 180"
+                49, 50, 51, 52, 53, 54, 55, 58, 59, 60, 61, 62, 63, 64, 65, 70, 71, 78, 79, 80, 180, \
+                290, 291"
     )]
     pub kind: Option<CommandKind>,
 }
@@ -182,6 +183,9 @@ pub enum CommandKind {
     /// Permanently stops a binding from feeding a queue or topic.
     #[prost(message, tag = "19")]
     CloseInbox(Inbox),
+    /// Removes the inboxes of deleted sources from their target. From feature level 11.
+    #[prost(message, tag = "290")]
+    ForgetSources(ForgetSources),
     /// Removes some messages that are not in flight.
     #[prost(message, tag = "20")]
     DeleteMessages(DeleteMessages),
@@ -262,6 +266,9 @@ pub enum CommandKind {
     /// Catalog: the shard has carried out what the catalog asked.
     #[prost(message, tag = "44")]
     ConfirmQueue(ConfirmQueue),
+    /// Catalog: a deleted queue is draining, and its sources know what it has taken. From feature level 11.
+    #[prost(message, tag = "291")]
+    ConfirmDraining(ConfirmQueue),
     /// Catalog: begin to move a queue or topic to another shard.
     #[prost(message, tag = "45")]
     MoveQueue(MoveQueue),
@@ -478,7 +485,8 @@ pub struct DropQueue {
     #[prost(uint64, tag = "1")]
     pub uid: QueueUid,
     /// Only while [`Machine::inboxes`](crate::machine::Machine::inboxes) has this digest, or else
-    /// `VersionMismatch`. From feature level 10.
+    /// `VersionMismatch`. From feature level 10. From level 11, a queue with messages on their way out is
+    /// then not dropped either, but begins to drain. Absent = drop it with all that it has.
     #[prost(uint64, optional, tag = "260")]
     pub inboxes_digest: Option<u64>,
 }

@@ -123,6 +123,11 @@ pub const PRIORITY_MAX: u32 = 255;
 
 /// Maximum number of subscriptions of one topic.
 pub const SUBSCRIPTIONS_MAX: usize = 10_000;
+/// The longest `expires_ms` of a queue that counts as temporary in logs, ms. Durable objects of gateways have
+/// longer ones, such as the 31 days of a Pub/Sub subscription.
+pub const TEMPORARY_EXPIRES_MS_MAX: u64 = 60 * 60 * 1_000;
+/// The prefix before the uid in the name of a deleted queue whose messages are still on their way out.
+pub const DRAINING_PREFIX: &str = "~draining.";
 /// Maximum number of bindings that feed one queue or topic.
 pub const INBOXES_MAX: usize = 256;
 /// Maximum number of sources of which one queue or topic remembers what it has taken: bindings, and queues

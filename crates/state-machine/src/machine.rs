@@ -32,6 +32,7 @@ mod checkpoint;
 mod commands;
 mod damaged_page;
 mod deleted_books;
+mod draining;
 mod enqueue_due;
 mod graces;
 mod interface;
@@ -59,6 +60,7 @@ pub use crate::queue::{BodyCheck, Isolation, LogProducer, LogView, MessageTransa
 pub use activity::{QueueActivity, QueueUsage};
 pub use books::BooksScope;
 pub use damaged_page::replacement_page;
+pub use draining::Departures;
 pub use interface::{
     Changes, Conditions, ConsumerInfo, DelayedPage, Entry, GroupInfo, GroupKey, GroupKeyPage, GroupPage,
     Holder, LoadError, MachineKind, MessagePage, MessageState, OutboxMessage, OutboxPage, PeekQuery,
@@ -110,8 +112,13 @@ pub struct Machine {
     last_fired: BTreeSet<(TimestampMs, QueueUid)>,
     /// Subscriptions that wait for the leader to propose a [`Replay`](crate::command::Replay).
     replaying: BTreeSet<QueueUid>,
-    /// Queues, topics and subscriptions that have expired, and wait for the catalog to delete them.
+    /// Queues, topics and subscriptions that have expired or are drained, and wait for the catalog to delete
+    /// them.
     expired: BTreeSet<QueueUid>,
+    /// Deleted queues that stay for messages on their way out.
+    draining: BTreeSet<QueueUid>,
+    /// Queues, topics and subscriptions that have inboxes.
+    targets: BTreeSet<QueueUid>,
     /// Queues with a schedule whose next firing the leader has to compute.
     unplanned: BTreeSet<QueueUid>,
     /// Queues and topics with messages that wait for an [`EnqueueDue`](crate::command::EnqueueDue).
@@ -196,6 +203,8 @@ impl Machine {
             last_fired: BTreeSet::new(),
             replaying: BTreeSet::new(),
             expired: BTreeSet::new(),
+            draining: BTreeSet::new(),
+            targets: BTreeSet::new(),
             unplanned: BTreeSet::new(),
             enqueuing: BTreeSet::new(),
             pending_routes: BTreeSet::new(),

@@ -71,6 +71,8 @@ pub enum Reply {
         /// Whether the command was a retry, and this is the remembered result of the first attempt.
         repeated: bool,
     },
+    /// The reply to a `DropQueue` whose queue stays until its messages have reached their targets.
+    Draining,
     /// The reply to `Transfer`.
     Transferred {
         /// The number of the last message that the target has from this source; 0 = none.

@@ -19,11 +19,12 @@ use crate::command::{
     Access, PutPolicy, QueueKind, QueueSettings, RestoredRow, Source, TopicPosition, TopicPositionKind,
 };
 use crate::feature_level::{
-    BOOKS_LEVEL, DEDUP_OPTIONS_LEVEL, ENQUEUE_DUE_LEVEL, GATEWAY_OPTIONS_LEVEL, ID_MEMORY_LEVEL,
-    KEY_RETENTION_LEVEL, LAST_HOLDER_LEVEL, LEVEL, OFFSETS_LEVEL, RESTORED_RULES_LEVEL, STANDALONE_LEVEL,
+    BOOKS_LEVEL, DEDUP_OPTIONS_LEVEL, ENQUEUE_DUE_LEVEL, FINISHED_TRANSFERS_LEVEL, GATEWAY_OPTIONS_LEVEL,
+    ID_MEMORY_LEVEL, KEY_RETENTION_LEVEL, LAST_HOLDER_LEVEL, LEVEL, OFFSETS_LEVEL, RESTORED_RULES_LEVEL,
+    STANDALONE_LEVEL,
 };
 use crate::ids::{QueueUid, RaftGroupId, Sequence};
-use crate::limits::{TOKENS_PER_QUEUE, first_token};
+use crate::limits::{DRAINING_PREFIX, TOKENS_PER_QUEUE, first_token};
 use crate::machine::LoadError;
 use crate::parts::Part;
 use crate::rows::{
@@ -339,6 +340,15 @@ impl Translator {
         }
         // Older nodes keep no books. They open again after the upgrade.
         row.books.take_if(|_| self.level < BOOKS_LEVEL);
+        if row.draining_since_ms != 0 && self.level < FINISHED_TRANSFERS_LEVEL {
+            return Err(LoadError(format!(
+                "the messages that are leaving the deleted queue {:?} need feature level \
+                 {FINISHED_TRANSFERS_LEVEL}: first run `phalanx cluster upgrade`",
+                row.name
+            )));
+        }
+        // No late attempt of a transfer reaches a restored queue.
+        row.inbox_epoch = 0;
         self.is_in_topic = row.kind == QueueKind::Topic as i32;
         // With `keep_scheduled`, the inboxes of its bindings have numbers of outboxes, not its sequences.
         if self.is_in_topic && !row.settings.keep_scheduled {
@@ -393,6 +403,9 @@ impl Translator {
             self.check_standalone_level(&entry.name)?;
         }
         entry.uid = self.new_uid(entry.uid)?;
+        if entry.is_draining() {
+            entry.name = format!("{DRAINING_PREFIX}{}", entry.uid);
+        }
         entry.source = self.translate_source(entry.source)?;
         self.translate_settings(&mut entry.settings)?;
         // Where the policies are not restored, what they had set becomes the queue's own settings.

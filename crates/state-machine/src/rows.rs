@@ -445,6 +445,12 @@ pub struct QueueRow {
     /// The queue's books; absent until they are open.
     #[prost(message, optional, tag = "85")]
     pub books: Option<BooksRow>,
+    /// The wall-clock time of its deletion, if it stays for messages that are on their way out; else 0.
+    #[prost(uint64, tag = "290")]
+    pub draining_since_ms: TimestampMs,
+    /// How often it has forgotten sources: see [`Transfer::inbox_epoch`](crate::command::Transfer).
+    #[prost(uint64, tag = "291")]
+    pub inbox_epoch: u64,
 }
 
 /// The last round that a fair queue has reached in one priority. Stored.

@@ -25,6 +25,8 @@ struct SavedQueue {
     read: u64,
     /// The queue's inboxes, sorted by source.
     inboxes: Vec<InboxRow>,
+    /// Changes when the queue forgets the inboxes of deleted sources.
+    inbox_epoch: u64,
     /// The queue's binding target, dead-letter target and forwarding target. 0 means none.
     targets: [QueueUid; 3],
 }
@@ -48,7 +50,10 @@ impl SavedQueues {
     pub(super) fn add(&mut self, uid: QueueUid, row: QueueRow) {
         let bound = row.source.map_or(0, |source| source.target);
         let targets = [bound, row.settings.dead_letter_uid, row.settings.forward_to_uid];
-        self.queues.insert(uid, SavedQueue { read: self.read_count, inboxes: row.inboxes, targets });
+        self.queues.insert(
+            uid,
+            SavedQueue { read: self.read_count, inboxes: row.inboxes, inbox_epoch: row.inbox_epoch, targets },
+        );
     }
 
     /// Checks that no transfer was missed. Call it after the catalog has been saved, with the catalog's
@@ -62,7 +67,7 @@ impl SavedQueues {
         shards: &[RaftGroupId],
         entries: &[QueueEntry],
     ) -> Result<(), Status> {
-        let kept = entries.iter().filter(|entry| entry.state() != QueueState::Deleting);
+        let kept = entries.iter().filter(|entry| keeps_messages(entry));
         let restored: Restored<'_> = kept.map(|entry| (entry.uid, entry)).collect();
         self.keep_only(&restored)?;
         for &shard in shards {
@@ -88,6 +93,10 @@ impl SavedQueues {
 
     /// Whether the queue with this current row has messages that may be nowhere in the backup.
     fn may_lack_messages_of(&self, uid: QueueUid, row: &QueueRow) -> bool {
+        // What a forgotten source has sent is not known any more.
+        if row.inbox_epoch != self.queues.get(&uid).map_or(0, |one| one.inbox_epoch) {
+            return true;
+        }
         // A queue that was not saved was created after its shard was read. Assume the earliest case, the
         // first read.
         let (read, saved) = self.queues.get(&uid).map_or((1, &[][..]), |one| (one.read, &one.inboxes));
@@ -99,6 +108,11 @@ impl SavedQueues {
     }
 }
 
+/// Whether a restore brings back messages of this queue. A draining one still has those on their way out.
+fn keeps_messages(entry: &QueueEntry) -> bool {
+    entry.state() != QueueState::Deleting || entry.is_draining()
+}
+
 /// Fails if a queue that the second read has not seen was deleted or moved since the catalog was saved. That
 /// read may have missed its transfers.
 async fn check_all_were_seen(source: &dyn GroupReader, mut unseen: Restored<'_>) -> Result<(), Status> {
@@ -106,7 +120,7 @@ async fn check_all_were_seen(source: &dyn GroupReader, mut unseen: Restored<'_>)
     unseen.retain(|_, entry| !entry.settings.auto_delete && !entry.settings.exclusive);
     visit_rows(source, CATALOG, |key, value| {
         let now = decode_queue_entry(key, value).map_err(|error| status::internal(error.to_string()))?;
-        if let Some(now) = now.filter(|now| now.state() != QueueState::Deleting)
+        if let Some(now) = now.filter(keeps_messages)
             && unseen.get(&now.uid).is_some_and(|saved| saved.last_migration_id == now.last_migration_id)
         {
             unseen.remove(&now.uid);
@@ -163,6 +177,10 @@ mod tests {
         assert!(!saved.may_lack_messages_of(1, &row(4, 5)), "nothing has come since");
         assert!(!saved.may_lack_messages_of(3, &row(1, 7)), "the source still had them");
         assert!(!saved.may_lack_messages_of(3, &row(4, 7)), "both are from one moment");
+        assert!(
+            saved.may_lack_messages_of(3, &QueueRow { inbox_epoch: 1, ..row(4, 5) }),
+            "a source is forgotten"
+        );
     }
 
     #[test]

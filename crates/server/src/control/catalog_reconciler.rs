@@ -15,15 +15,18 @@ use phalanx_state_machine::catalog::{QueueEntry, QueueState};
 use phalanx_state_machine::command::{
     Bootstrap, Command, CommandKind, ConfirmQueue, GroupRow, Inbox, NodeRow, PutQueue, QueueKind, ReplicaRow,
 };
+use phalanx_state_machine::feature_level::FINISHED_TRANSFERS_LEVEL;
 use phalanx_state_machine::ids::{QueueUid, RaftGroupId};
 use phalanx_state_machine::limits;
 use phalanx_state_machine::reply::{Rejection, Reply};
 use tokio::sync::Semaphore;
 use tonic::Status;
 
-use crate::control::{queue_drop, queue_migration};
+use crate::control::queue_drop::{self, DropOutcome};
+use crate::control::queue_migration;
 use crate::identity::ClusterPlan;
 use crate::platform::start_poll;
+use crate::routing::catalog_reader::known_level;
 use crate::routing::node_state::NodeState;
 use crate::routing::remote_command::{reply_result, run_on_leader};
 use crate::status;
@@ -222,8 +225,14 @@ async fn apply_row(state: &NodeState, entry: &QueueEntry) -> Result<(), Status> 
     let dropped = entry.state == QueueState::Deleting as i32;
     if dropped {
         // Drop the binding first. After that it sends nothing, and its target's inbox can be closed.
-        queue_drop::run(state, entry).boxed().await?;
-        tell_target(state, entry, CommandKind::CloseInbox).await?;
+        if queue_drop::run(state, entry).boxed().await? == DropOutcome::Draining {
+            let draining = ConfirmQueue { uid: entry.uid, version: entry.version, dropped: false };
+            return confirm(state, CommandKind::ConfirmDraining(draining)).await;
+        }
+        // From this level on, targets forget a deleted queue by themselves: see `deleted_sources`.
+        if entry.kind() == QueueKind::Binding || known_level(state) < Some(FINISHED_TRANSFERS_LEVEL) {
+            tell_target(state, entry, CommandKind::CloseInbox).await?;
+        }
     } else {
         // A target that is younger than its binding has inherited it from a deleted queue.
         let is_inherited = entry.source.as_ref().is_some_and(|source| source.target > entry.uid);
@@ -243,9 +252,13 @@ async fn apply_row(state: &NodeState, entry: &QueueEntry) -> Result<(), Status> 
             queue_drop::close_log(state, entry).boxed().await?;
         }
     }
-    let confirm = ConfirmQueue { uid: entry.uid, version: entry.version, dropped };
-    let reply = state.catalog().batcher.submit(Command::from(CommandKind::ConfirmQueue(confirm))).await?;
-    match reply {
+    let applied = ConfirmQueue { uid: entry.uid, version: entry.version, dropped };
+    confirm(state, CommandKind::ConfirmQueue(applied)).await
+}
+
+/// Tells the catalog what a shard has done.
+async fn confirm(state: &NodeState, confirmation: CommandKind) -> Result<(), Status> {
+    match state.catalog().batcher.submit(Command::from(confirmation)).await? {
         // Another leader has confirmed the deletion, so the row is gone.
         Reply::Rejected(Rejection::NotFound) => Ok(()),
         reply => reply_result(&reply).map(drop),

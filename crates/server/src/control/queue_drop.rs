@@ -7,12 +7,16 @@
 //!
 //! A deletion does not wait for a source whose shard is down. The catalog keeps an [`Arrival`] for that
 //! source.
+//!
+//! A queue with messages on their way out is not dropped yet, but *drains*. It accepts nothing from then on,
+//! so its sources can be told at once. Two deleted queues that are each other's target do not wait for each
+//! other.
 
 use std::time::Duration;
 
 use futures::future::try_join_all;
 use phalanx_proto::raft::v1::{InboxPosition, ReadInboxesRequest, ReadInboxesResponse};
-use phalanx_state_machine::catalog::{Arrival, QueueEntry};
+use phalanx_state_machine::catalog::{Arrival, Draining, QueueEntry};
 use phalanx_state_machine::command::{Command, CommandKind, DropQueue, QueueKind, Transferred};
 use phalanx_state_machine::feature_level::NAMED_TARGETS_LEVEL;
 use phalanx_state_machine::ids::QueueUid;
@@ -21,10 +25,10 @@ use tonic::Status;
 
 use crate::net::forward;
 use crate::replica::Replica;
-use crate::routing::catalog_reader::known_level;
+use crate::routing::catalog_reader::{known_level, read_local};
 use crate::routing::dependencies;
 use crate::routing::node_state::NodeState;
-use crate::routing::remote_command::{reply_result, run_on_leader};
+use crate::routing::remote_command::{DRAINING, reply_result, run_on_leader};
 use crate::routing::router::{self, Leader};
 use crate::status::{self, Reason};
 
@@ -35,7 +39,30 @@ const SOURCES_WAIT_MAX: Duration = Duration::from_millis(500);
 /// Maximum number of sources that are notified concurrently.
 const SOURCES_AT_ONCE: usize = 64;
 
-pub(super) async fn run(state: &NodeState, entry: &QueueEntry) -> Result<(), Status> {
+/// What has become of a deleted queue on its shard.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum DropOutcome {
+    Dropped,
+    /// It stays for the messages that are on their way out. Its sources know what it has taken.
+    Draining,
+}
+
+pub(super) async fn run(state: &NodeState, entry: &QueueEntry) -> Result<DropOutcome, Status> {
+    // Otherwise these messages would count as deleted with the queue.
+    for arrival in &entry.arrivals {
+        tell_source(state, entry, *arrival).await?;
+    }
+    if entry.draining() == Draining::Discards {
+        return drop_queue(state, entry, None).await;
+    }
+    let outcome = drop_or_drain(state, entry).await?;
+    if outcome == DropOutcome::Draining {
+        tell_sources(state, entry).await?;
+    }
+    Ok(outcome)
+}
+
+async fn drop_or_drain(state: &NodeState, entry: &QueueEntry) -> Result<DropOutcome, Status> {
     // Most queues have no sources, so the first attempt succeeds.
     let without_sources = (known_level(state) >= Some(NAMED_TARGETS_LEVEL)).then_some(0);
     match drop_queue(state, entry, without_sources).await {
@@ -83,9 +110,10 @@ async fn drop_queue(
     state: &NodeState,
     entry: &QueueEntry,
     inboxes_digest: Option<u64>,
-) -> Result<(), Status> {
+) -> Result<DropOutcome, Status> {
     let command = CommandKind::DropQueue(DropQueue { uid: entry.uid, inboxes_digest });
-    run_on_leader(state, entry.group, command.into(), STEP_DEADLINE).await.map(drop)
+    let result = run_on_leader(state, entry.group, command.into(), STEP_DEADLINE).await?;
+    Ok(if result == DRAINING { DropOutcome::Draining } else { DropOutcome::Dropped })
 }
 
 /// Tells all sources how far the queue has received their messages. Returns the digest of its inboxes.
@@ -115,13 +143,8 @@ async fn tell_source_or_catalog(
     arrival: Arrival,
     deadline: Instant,
 ) -> Result<(), Status> {
-    let source = state.catalog().group.read(|machine| {
-        let catalog = machine.catalog_state()?;
-        let row = catalog.queue(uid).filter(|row| !row.is_deleted())?;
-        // Other bindings need not be told, because their messages cannot go anywhere else.
-        let must_know = row.kind() != QueueKind::Binding || catalog.feeds_by_name(row);
-        must_know.then(|| row.clone())
-    });
+    // A source that is deleted too, or a binding, needs to know for its books.
+    let source = read_local(state, |catalog| catalog.queue(uid).cloned()).flatten();
     let Some(source) = source else { return Ok(()) };
     if matches!(timeout_at(deadline, Box::pin(tell_source(state, &source, arrival))).await, Ok(Ok(()))) {
         return Ok(());

@@ -6,6 +6,7 @@
 
 pub mod cron;
 pub mod dead_letter_headers;
+pub mod deleted_sources;
 pub mod due_messages;
 mod forwarded_id;
 pub mod outbox;

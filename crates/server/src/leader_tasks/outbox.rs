@@ -26,7 +26,7 @@ use phalanx_state_machine::command::{
     Command, CommandKind, ParkUndeliverable, Transfer, TransferMessage, TransferTimes, Transferred,
 };
 use phalanx_state_machine::ids::{QueueUid, RaftGroupId};
-use phalanx_state_machine::limits::MessageLimits;
+use phalanx_state_machine::limits::{DRAINING_PREFIX, MessageLimits};
 use phalanx_state_machine::machine::{OutboxMessage, OutboxPage, TransferInfo, TransferRoute};
 use phalanx_state_machine::reply::LeaveReason;
 use phalanx_state_machine::wall_clock::WallClock;
@@ -43,7 +43,8 @@ use crate::replica::Replica;
 use crate::replica::payloads::{ReadPurpose, read_payloads};
 use crate::routing::node_state::NodeState;
 use crate::routing::remote_command::{CommandRoom, reply_result, run_on_leader};
-use crate::routing::{clock_shift, dependencies};
+use crate::routing::{catalog_reader, clock_shift, dependencies};
+use crate::stats::books::time_of_day_ms;
 use crate::status::{self, Reason};
 
 /// Maximum number of routes of one shard that are served concurrently.
@@ -67,6 +68,8 @@ const BACKOFF_MAX: Duration = Duration::from_secs(1);
 const BACKOFF_TARGET_GONE: Duration = Duration::from_secs(30);
 /// Back-off of a route whose target shard already has [`ROUTES_PER_SHARD_MAX`] other routes in progress.
 const BACKOFF_TARGET_BUSY: Duration = Duration::from_millis(50);
+/// How long a deleted binding may wait for a full target while its backlog takes room in its topic, ms.
+const DELETED_BINDING_WAIT_MS: u64 = 1_000;
 /// Number of back-off entries above which those of routes without messages are removed.
 const BACKOFF_ENTRIES_MAX: usize = 1_024;
 
@@ -96,11 +99,17 @@ async fn run_as_leader(state: &Arc<NodeState>, replica: &Arc<Replica>) {
     loop {
         outgoing.borrow_and_update();
         let now = Instant::now();
-        let may_start = |route: &TransferRoute| {
-            !busy.contains(route) && backoffs.get(route).is_none_or(|backoff| backoff.until <= now)
-        };
         let free_slots = ROUTES_MAX - transfers.len();
-        let startable = replica.group.read(|machine| machine.pending_routes(last, free_slots, may_start));
+        let startable = replica.group.read(|machine| {
+            let is_over = |route: &TransferRoute, backoff: &Backoff| {
+                let waits_for_operator = backoff.length == BACKOFF_TARGET_GONE;
+                backoff.until <= now
+                    || (waits_for_operator && machine.draining_since_ms(route.source).is_some())
+            };
+            machine.pending_routes(last, free_slots, |route| {
+                !busy.contains(route) && backoffs.get(route).is_none_or(|backoff| is_over(route, backoff))
+            })
+        });
         for route in startable {
             last = route;
             busy.insert(route);
@@ -124,7 +133,7 @@ async fn run_as_leader(state: &Arc<NodeState>, replica: &Arc<Replica>) {
                 busy.remove(&route);
                 match result.outcome {
                     Ok(()) => drop(backoffs.remove(&route)),
-                    Err(stop) => back_off(&mut backoffs, replica.id(), route, result.taken > 0, &stop),
+                    Err(stop) => back_off(&mut backoffs, replica, route, result.taken > 0, &stop),
                 }
                 if backoffs.len() > BACKOFF_ENTRIES_MAX {
                     replica.group.read(|machine| backoffs.retain(|route, _| machine.is_route_pending(*route)));
@@ -138,24 +147,37 @@ async fn run_as_leader(state: &Arc<NodeState>, replica: &Arc<Replica>) {
 /// Sets a route's back-off after a failure. It logs only the first failure of a series.
 fn back_off(
     backoffs: &mut BTreeMap<TransferRoute, Backoff>,
-    group_id: RaftGroupId,
+    replica: &Replica,
     route: TransferRoute,
     has_progress: bool,
     reason: &TransferError,
 ) {
+    let group_id = replica.id();
+    let uid = route.source;
+    let is_draining = replica.group.read(|machine| machine.draining_since_ms(uid).is_some());
     let before = backoffs.get(&route).map_or(Duration::ZERO, |backoff| backoff.length);
     let length = match reason {
         TransferError::TargetBusy => BACKOFF_TARGET_BUSY,
-        TransferError::Failed(error) if status::has_reason(error, Reason::QueueGone) => BACKOFF_TARGET_GONE,
+        TransferError::Failed(error) if status::has_reason(error, Reason::QueueGone) && !is_draining => {
+            BACKOFF_TARGET_GONE
+        }
         TransferError::Failed(_) if has_progress => BACKOFF_MIN,
         TransferError::Failed(_) => (before * 2).clamp(BACKOFF_MIN, BACKOFF_MAX),
     };
     backoffs.insert(route, Backoff { until: Instant::now() + length, length });
-    let uid = route.source;
     if length == BACKOFF_TARGET_GONE && before != BACKOFF_TARGET_GONE {
         let message = "the target of a binding was deleted: its messages wait until you delete the \
                        binding, or for IBM MQ and SNS until you create the queue again";
         tracing::warn!(group_id, uid, message);
+    } else if let TransferError::Failed(error) = reason
+        && is_draining
+        && length == BACKOFF_MAX
+        && before != BACKOFF_MAX
+    {
+        let queue = format!("{DRAINING_PREFIX}{uid}");
+        let message =
+            "messages of a deleted queue wait for their target: to discard them, delete it under this name";
+        tracing::warn!(group_id, queue, target = route.target, why = error.message(), message);
     } else if let TransferError::Failed(error) = reason
         && before.is_zero()
     {
@@ -247,8 +269,9 @@ async fn transfer_page(
     // Messages that have left a queue carry transfer information, and can be parked there. Those of a binding
     // have none, and can only wait.
     let is_from_queue = page.messages.iter().any(|message| message.transfer_info.is_some());
+    let is_draining = replica.group.read(|machine| machine.draining_since_ms(route.source).is_some());
     let (group, settings) = match target_shard(state, route.source, page.target) {
-        Err(error) if is_from_queue && status::has_reason(&error, Reason::QueueGone) => {
+        Err(error) if (is_from_queue || is_draining) && status::has_reason(&error, Reason::QueueGone) => {
             return park_undeliverable(replica, route, Vec::new()).await;
         }
         found => found?,
@@ -276,8 +299,10 @@ async fn transfer_page(
     transfer.messages.truncate(fitting);
     transfer.refusal_is_final = refusal_is_final;
     let sequences: Vec<u64> = transfer.messages.iter().map(|message| message.sequence).collect();
-    let command = Command::from(CommandKind::Transfer(transfer));
-    let through = match run_on_leader(state, group, command, PAGE_DEADLINE).await {
+    let through = match send_page(state, replica, group, transfer).await {
+        Err(error) if status::has_reason(&error, Reason::QueueFull) && is_given_up(replica, route.source) => {
+            return park_undeliverable(replica, route, Vec::new()).await;
+        }
         Err(error) if refusal_is_final && status::has_reason(&error, Reason::QueueFull) => {
             return dead_letter_rejected(replica, route, sequences).await;
         }
@@ -298,6 +323,38 @@ async fn transfer_page(
     }
     // Count at least one message even if the target already had all of them, because 0 would end the turn.
     Ok(sequences.partition_point(|number| *number <= through).max(1))
+}
+
+/// Proposes a transfer on its target's shard. Returns the number of the last message that the target has.
+///
+/// A target that has forgotten deleted sources opens an inbox only for a source that is known to have
+/// outlived them: see [`Transfer::inbox_epoch`].
+async fn send_page(
+    state: &NodeState,
+    replica: &Replica,
+    group: RaftGroupId,
+    transfer: Transfer,
+) -> Result<u64, Status> {
+    let send = |transfer| run_on_leader(state, group, CommandKind::Transfer(transfer).into(), PAGE_DEADLINE);
+    let outcome = send(transfer.clone()).await;
+    let Some(inbox_epoch) = outcome.as_ref().err().and_then(status::actual_version) else { return outcome };
+    // A deposed leader could still have a source that its successor has dropped.
+    catalog_reader::linearize(replica, PAGE_DEADLINE).await?;
+    let route = TransferRoute { source: transfer.source, target: transfer.uid };
+    if !replica.group.read(|machine| machine.is_route_pending(route)) {
+        return Err(status::unavailable("the messages were transferred"));
+    }
+    send(Transfer { inbox_epoch, ..transfer }).await
+}
+
+/// Whether this is a deleted binding that drops what its full target does not take. Deleting a binding is how
+/// an operator frees its topic from such a target.
+fn is_given_up(replica: &Replica, source: QueueUid) -> bool {
+    let wall_ms = time_of_day_ms(replica);
+    replica.group.read(|machine| {
+        let deleted_ms = machine.draining_since_ms(source).filter(|_| machine.holds_up_publishers(source));
+        deleted_ms.is_some_and(|deleted_ms| wall_ms.abs_diff(deleted_ms) >= DELETED_BINDING_WAIT_MS)
+    })
 }
 
 /// Truncates a page so that all or none of its messages are forwarded ones. Returns whether all are.
@@ -348,7 +405,7 @@ async fn propose(replica: &Replica, kind: CommandKind) -> Result<(), Status> {
 }
 
 /// Parks undeliverable messages in their source queue. `numbers` lists those that have exceeded the hop
-/// limit. An empty list means that the target was deleted.
+/// limit. An empty list means that the target was deleted, or that a deleted binding gives it up.
 async fn park_undeliverable(
     replica: &Replica,
     route: TransferRoute,
@@ -360,7 +417,10 @@ async fn park_undeliverable(
     let why = if numbers.is_empty() { "their target was deleted" } else { "they passed too many queues" };
     let command = ParkUndeliverable { uid, target, numbers, lacks_group: false, is_full: false };
     propose(replica, CommandKind::ParkUndeliverable(command)).await?;
-    tracing::warn!(group_id, uid, target, why, "messages that left a queue are parked in it");
+    // A draining queue ends them instead, which its books show.
+    if replica.group.read(|machine| machine.draining_since_ms(uid).is_none()) {
+        tracing::warn!(group_id, uid, target, why, "messages that left a queue are parked in it");
+    }
     Ok(1)
 }
 
@@ -445,8 +505,7 @@ fn target_shard(
             let topic = entry.source.as_ref().and_then(|source| catalog?.queue(source.topic));
             topic.is_some_and(|topic| topic.settings.topic_deleted || topic.settings.compact)
         };
-        match catalog.and_then(|catalog| catalog.queue(target)).filter(|entry| !entry.settings.topic_deleted)
-        {
+        match catalog.and_then(|catalog| catalog.queue(target)).filter(|entry| !entry.is_deleted()) {
             Some(entry) if is_closed_subscription(entry) => {
                 Err(status::new(Reason::QueueGone, "the target's topic does not accept moved messages"))
             }
@@ -481,8 +540,10 @@ fn target_shard(
 /// `control::queue_drop`. Parking them before that could duplicate messages that did arrive.
 fn awaits_arrivals(catalog: &Catalog, source: QueueUid, target: QueueUid) -> bool {
     let is_closing = |row: &QueueEntry| {
-        row.state() == QueueState::Deleting
-            || (row.settings.topic_deleted && row.confirmed_version < row.version)
+        if row.state() == QueueState::Deleting {
+            return !row.is_draining();
+        }
+        row.settings.topic_deleted && row.confirmed_version < row.version
     };
     let topic = catalog.queue(target).and_then(|row| catalog.queue(row.source.as_ref()?.topic));
     catalog.queue(target).into_iter().chain(topic).any(is_closing)
@@ -570,7 +631,7 @@ async fn read_page(
             source: page.source,
             messages,
             from_queue: is_from_queue,
-            refusal_is_final: false,
+            ..Transfer::default()
         },
         undeliverable,
     })

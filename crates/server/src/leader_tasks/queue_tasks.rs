@@ -1,20 +1,21 @@
 //! The tasks that a leader runs for its queues, in addition to ticks:
 //! - Replay: after a seek backwards, find the past messages that match a subscription's filter.
 //! - Compute the next time at which a schedule fires.
-//! - Delete an expired queue in the catalog.
+//! - Delete an expired queue in the catalog, and report a deleted one that is drained.
 //!
 //! The state machine remembers each task until it is done, so the next leader continues it. Invariant:
 //! nothing is decided here. The state machine checks the result of a replay against the position of the
 //! subscription, and only the expired queue is deleted, never a later one with its name.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::try_join_all;
 use phalanx_state_machine::command::{ChunkMatches, Command, CommandKind, DeleteQueue, PlanSchedule, Replay};
 use phalanx_state_machine::ids::QueueUid;
 use phalanx_state_machine::limits::REPLAY_MESSAGES_MAX;
-use phalanx_state_machine::machine::{PeekQuery, PeekedMessage, ReplayTask};
+use phalanx_state_machine::machine::{Machine, PeekQuery, PeekedMessage, ReplayTask};
 use phalanx_state_machine::reply::{Rejection, Reply};
 use tonic::Status;
 
@@ -33,6 +34,8 @@ const REPLAY_PAGE_MESSAGES: usize = 1_024;
 const REPLAY_PAGE_BYTES: u64 = 4 * 1024 * 1024;
 /// Delay after a failed task.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
+/// Maximum number of queues whose deletion is requested concurrently.
+const DELETIONS_AT_ONCE: usize = 64;
 /// Time that the catalog's leader has to delete a queue, and this shard to drop it.
 const DELETE_DEADLINE: Duration = Duration::from_secs(5);
 
@@ -76,15 +79,39 @@ async fn run_next_tasks(state: &NodeState, replica: &Replica, replayed: &mut Que
         }
     }
     plan_schedule(replica).await?;
-    let Some((uid, namespace, name, kind)) = replica.group.read(|machine| machine.next_expired()) else {
-        return Ok(());
+    delete_expired(state, replica).await
+}
+
+/// Has the catalog delete queues that have expired, and finish the deletion of those that are drained.
+async fn delete_expired(state: &NodeState, replica: &Replica) -> Result<(), Status> {
+    let expired: Vec<_> =
+        replica.group.read(|machine| machine.all_expired().take(DELETIONS_AT_ONCE).collect());
+    let uids: BTreeSet<QueueUid> = expired.iter().map(|(uid, ..)| *uid).collect();
+    let Some(&last) = uids.last() else { return Ok(()) };
+    let is_draining = |machine: &Machine, uid| machine.draining_since_ms(uid).is_some();
+    let is_temporary = |machine: &Machine, uid| {
+        machine.queue_settings(uid).is_some_and(|(settings, _)| settings.ends_when_unused())
     };
-    tracing::info!(group_id = replica.id(), uid, queue = name, "a queue has expired");
-    let delete = DeleteQueue { namespace, name, kind: kind.into(), uid };
-    delete_queue(state, delete).await?;
-    // The catalog tells the shard to drop the queue. Until then the queue is still reported as expired.
-    let gone =
-        replica.wait_until(|machine| (machine.next_expired().is_none_or(|next| next.0 != uid)).then_some(()));
+    let mut drained = BTreeSet::new();
+    let mut deletions = Vec::new();
+    for (uid, namespace, name, kind) in expired {
+        if replica.group.read(|machine| is_draining(machine, uid)) {
+            drained.insert(uid);
+        } else if replica.group.read(|machine| is_temporary(machine, uid)) {
+            tracing::debug!(group_id = replica.id(), uid, queue = name, "a temporary queue has ended");
+        } else {
+            tracing::info!(group_id = replica.id(), uid, queue = name, "a queue has expired");
+        }
+        deletions.push(delete_queue(state, DeleteQueue { namespace, name, kind: kind.into(), uid }));
+    }
+    try_join_all(deletions).await?;
+    // The catalog tells the shard to drop the queues. Until then they are still reported as expired. One that
+    // has drained meanwhile needs another report.
+    let gone = replica.wait_until(|machine| {
+        let mut reported = machine.all_expired().map(|(uid, ..)| uid).take_while(|uid| *uid <= last);
+        let is_unchanged = |uid| uids.contains(&uid) && is_draining(machine, uid) == drained.contains(&uid);
+        (!reported.any(is_unchanged)).then_some(())
+    });
     tokio::time::timeout(DELETE_DEADLINE, gone).await.map_err(|_| forward::timeout_error(CallKind::Read))?;
     Ok(())
 }

@@ -27,6 +27,7 @@ use crate::identity::ClusterPlan;
 use crate::identity::store::IdentityStore;
 use crate::net::frames::FrameStream;
 use crate::replica::CATALOG;
+use crate::routing::departures;
 use crate::routing::dependencies;
 use crate::routing::node_state::NodeState;
 use crate::routing::router::LOOKUP_DEADLINE;
@@ -215,6 +216,7 @@ impl Node for NodeService {
         }
         let shard = self.state()?.replica(request.group);
         let shard = shard.ok_or_else(|| status::not_leader(request.group, None))?;
+        departures::wait_before(self.state()?, &shard, &command).await?;
         let through = remote_command::run_local(&shard, command).await?;
         Ok(Response::new(CarryOutResponse { through }))
     }

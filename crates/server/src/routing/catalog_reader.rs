@@ -156,6 +156,11 @@ pub(crate) fn check_supported(state: &NodeState, needed: u32, what: &str) -> Res
     missing_level(state, needed)?.map(unsupported).map_or(Ok(()), Err)
 }
 
+/// Reads this node's copy of the catalog, which may be stale.
+pub(crate) fn read_local<R>(state: &NodeState, read: impl FnOnce(&Catalog) -> R) -> Option<R> {
+    state.catalog().group.read(|machine| machine.catalog_state().map(read))
+}
+
 /// The feature level according to this node's copy of the catalog. `None` until that copy is initialized.
 pub(crate) fn known_level(state: &NodeState) -> Option<u32> {
     state.catalog().group.read(|machine| {

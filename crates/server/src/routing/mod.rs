@@ -6,6 +6,7 @@ pub(crate) mod attached_gateways;
 pub(crate) mod balancer_inputs;
 pub mod catalog_reader;
 pub(crate) mod clock_shift;
+pub(crate) mod departures;
 pub(crate) mod dependencies;
 pub mod node_state;
 pub mod remote_command;

@@ -18,6 +18,7 @@ use tonic::Status;
 
 use crate::net::forward;
 use crate::replica::Replica;
+use crate::routing::departures;
 use crate::routing::node_state::NodeState;
 use crate::routing::router::{self, Leader};
 use crate::status;
@@ -25,6 +26,9 @@ use crate::status;
 /// During a restore, a leader writes a checkpoint before it continues if it has more than this many bytes
 /// that are not checkpointed.
 const RESTORED_BYTES_AHEAD: u64 = 16 * 1024 * 1024;
+
+/// The result of a `DropQueue` whose queue stays for the messages that are on their way out.
+pub const DRAINING: u64 = 1;
 
 /// Timeout for one attempt of [`run_with_retry`].
 const COMMAND_DEADLINE: Duration = Duration::from_secs(15);
@@ -82,7 +86,7 @@ pub(crate) fn runs_of<T: prost::Message>(mut items: &[T], bytes_max: usize) -> V
 /// are idempotent.
 ///
 /// Returns the last sequence that the target has for a transfer, the number of a restore, the id of an
-/// attempt at a move, and 0 for other commands.
+/// attempt at a move, [`DRAINING`] for a drop whose queue stays, and 0 otherwise.
 ///
 /// # Errors
 /// If the command was rejected, or the leader could not be reached.
@@ -93,7 +97,10 @@ pub async fn run_on_leader(
     deadline: Duration,
 ) -> Result<Sequence, Status> {
     match router::find_leader_for_node(state, group).await? {
-        Leader::Local(replica) => run_local(&replica, command).await,
+        Leader::Local(replica) => {
+            departures::wait_before(state, &replica, &command).await?;
+            run_local(&replica, command).await
+        }
         Leader::Remote(remote) => {
             let request = CarryOutRequest { group, command: command.encode_to_vec().into() };
             let response = forward::node_call(&remote, deadline, remote.client().carry_out(request)).await?;
@@ -211,6 +218,7 @@ pub fn reply_result(reply: &Reply) -> Result<Sequence, Status> {
     match reply {
         Reply::Rejected(rejection) => Err(status::from_rejection(rejection)),
         Reply::Transferred { through } => Ok(*through),
+        Reply::Draining => Ok(DRAINING),
         Reply::Restoring { uids_above: after } => Ok(*after),
         Reply::Queue(entry) => Ok(entry.migration.map_or(0, |migration| migration.id)),
         _ => Ok(0),

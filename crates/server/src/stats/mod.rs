@@ -136,7 +136,7 @@ fn walk_cache_ms(queue_count: usize) -> i64 {
 fn is_listed(queue: &QueueActivity<'_>) -> bool {
     // A partitioned queue gets the sums of its parts.
     let is_partitioned = queue.parts != 0 && Part::parse(queue.numbers.name).is_none();
-    queue.kind != QueueKind::Binding && !is_partitioned
+    queue.kind != QueueKind::Binding && !is_partitioned && !queue.is_draining
 }
 
 /// Whether the queue is an outbox whose messages are all in transit. Their targets will count them.

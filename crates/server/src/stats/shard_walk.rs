@@ -11,6 +11,7 @@ use phalanx_state_machine::catalog::QueueState;
 use phalanx_state_machine::command::QueueKind;
 use phalanx_state_machine::feature_level::{is_deferral_normal, redrive_leaves_deferred};
 use phalanx_state_machine::ids::{QueueUid, RaftGroupId, TimestampMs};
+use phalanx_state_machine::limits::SOURCES_MAX;
 use phalanx_state_machine::machine::QueueActivity;
 
 use super::node_history::NodeHistory;
@@ -184,6 +185,7 @@ impl CopiedQueue {
             if_limited(waiting, queue.ready_max),
             if_limited(queue.ready_bytes, queue.ready_bytes_max),
         );
+        let source_fullness = queue.source_count as f64 / SOURCES_MAX as f64;
         let row = v1::QueueStats {
             name: numbers.name.to_owned(),
             uid: numbers.uid,
@@ -198,7 +200,7 @@ impl CopiedQueue {
             groups: queue.group_count,
             oldest_age_ms: age_ms(numbers.oldest_enqueued_ms),
             consumers: reading.consumers,
-            fullness: fullness((length, queue.length_max), bytes).max(ready_fullness),
+            fullness: fullness((length, queue.length_max), bytes).max(ready_fullness).max(source_fullness),
             schedules: queue.schedule_count as u32,
             dead_letter: queue.dead_letter.to_owned(),
             is_dead_letter_target: context.dead_letter_targets.contains(&numbers.uid),
@@ -212,7 +214,8 @@ impl CopiedQueue {
         let symptoms = QueueSymptoms {
             waited_ms: age_ms(queue.waiting_since_ms),
             has_deliverable: queue.has_offered || numbers.leased_count > 0,
-            drops_oldest: queue.drops_oldest,
+            // Dropping messages makes no room for another source.
+            drops_oldest: queue.drops_oldest && queue.source_count < SOURCES_MAX,
             ..QueueSymptoms::default()
         };
         Self { namespace: numbers.namespace.to_owned(), row, symptoms, reading, is_closed: queue.is_closed }

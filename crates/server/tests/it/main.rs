@@ -23,6 +23,7 @@ mod credit;
 mod damage;
 mod dead_letters;
 mod delays;
+mod deletions;
 mod dispatch;
 mod errors;
 mod gateway_relay;

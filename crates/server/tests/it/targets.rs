@@ -26,7 +26,7 @@ async fn start() -> (TestCluster, Client) {
 }
 
 /// A queue that is closed for a move takes no command, as if its shard were down.
-async fn hand_over(cluster: &TestCluster, shard: u64, uid: u64, step: HandOverStep) {
+pub async fn hand_over(cluster: &TestCluster, shard: u64, uid: u64, step: HandOverStep) {
     let command = HandOver { uid, migration_id: 99, step: step.into(), ..HandOver::default() };
     run_with_retry(cluster.node(1).state(), shard, CommandKind::HandOver(command)).await.unwrap();
 }

@@ -6,7 +6,7 @@
 
 use super::{Catalog, QueueEntry};
 use crate::command::Transferred;
-use crate::feature_level::NAMED_TARGETS_LEVEL;
+use crate::feature_level::{FINISHED_TRANSFERS_LEVEL, NAMED_TARGETS_LEVEL};
 use crate::ids::{QueueUid, RaftGroupId, Sequence};
 use crate::reply::{Rejection, Reply};
 
@@ -31,8 +31,9 @@ impl Catalog {
             return Err(Rejection::Unsupported);
         }
         let Transferred { uid, through, target } = command;
+        let may_drain = self.level() >= FINISHED_TRANSFERS_LEVEL;
         if let Some(shard) = self.queue(target).map(|row| row.group)
-            && let Some(mut source) = self.queue(uid).filter(|row| !row.is_deleted()).cloned()
+            && let Some(mut source) = self.queue(uid).filter(|row| !row.is_deleted() || may_drain).cloned()
             && !source.arrivals.iter().any(|known| known.target == target && known.through >= through)
         {
             source.arrivals.retain(|known| known.target != target);

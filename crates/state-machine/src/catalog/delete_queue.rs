@@ -11,6 +11,9 @@ use crate::reply::{Rejection, Reply};
 impl Catalog {
     /// Begins the deletion. A retried call gets the row as long as there is one, then `NotFound`.
     pub(super) fn delete_queue(&mut self, command: &DeleteQueue) -> Result<Reply, Rejection> {
+        if let Some(reply) = self.delete_again(command) {
+            return Ok(reply);
+        }
         let Some(entry) = self.lookup(&command.namespace, &command.name) else {
             return Err(Rejection::NotFound);
         };

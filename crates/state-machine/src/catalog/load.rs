@@ -13,7 +13,7 @@ use super::bindings::binding_target;
 use super::policies::check_policy;
 use super::queries::is_pending;
 use super::rows::{FORMAT, HeaderRow, RowId};
-use super::{Catalog, QueueEntry, QueueState, names, settings};
+use super::{Catalog, Draining, QueueEntry, QueueState, names, settings};
 use crate::command::{Access, GroupRow, NodeRow, PutPolicy, QueueKind};
 use crate::feature_level::LEVEL;
 use crate::limits::{ACCESS_MAX, COUNTER_END, POLICIES_MAX};
@@ -189,6 +189,11 @@ impl Catalog {
             (
                 matches!(QueueState::try_from(entry.state), Ok(state) if state != QueueState::Unspecified),
                 "its state is unknown",
+            ),
+            (
+                Draining::try_from(entry.draining).is_ok()
+                    && (!entry.is_draining() || entry.state() == QueueState::Deleting),
+                "it is draining without being deleted, or in an unknown way",
             ),
             (entry.settings == entry.settings.resolved(), "its settings are not complete"),
         ];

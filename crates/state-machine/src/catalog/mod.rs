@@ -18,6 +18,7 @@ mod confirm_queue;
 mod create_queue;
 mod dead_letter;
 mod delete_queue;
+mod draining;
 mod filters;
 mod forwarding;
 mod load;
@@ -55,6 +56,7 @@ use crate::reply::{Rejection, Reply};
 use crate::wall_clock::WallClock;
 
 pub use arrivals::Arrival;
+pub use draining::Draining;
 use namespace::Namespace;
 pub use policies::{PolicyShare, check_policy};
 pub use queue_balance::QUEUE_LOAD_MIN;
@@ -75,7 +77,7 @@ pub const GROUPS_MAX: usize = 4_096;
 /// Maximum number of replicas of one group.
 pub const REPLICAS_MAX: usize = 9;
 
-/// State of a queue. Its name is free again only when its row is gone.
+/// State of a queue. Its name is free again when its row is gone or [draining](Draining).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, prost::Enumeration)]
 #[repr(i32)]
 pub enum QueueState {
@@ -173,6 +175,9 @@ pub struct QueueEntry {
     /// What deleted targets have taken of its messages, until its shard knows. One for each target.
     #[prost(message, repeated, tag = "270")]
     pub arrivals: Vec<Arrival>,
+    /// Whether it is deleted, and stays for messages that are on their way out.
+    #[prost(enumeration = "Draining", tag = "290")]
+    pub draining: i32,
 }
 
 /// The migration of a queue to another shard. Stored.
@@ -352,6 +357,7 @@ impl Catalog {
             CommandKind::UpdateAnnotated(command) => self.update_annotated(wall_ms, command),
             CommandKind::DeleteQueue(command) => self.delete_queue(command),
             CommandKind::ConfirmQueue(command) => self.confirm_queue(*command),
+            CommandKind::ConfirmDraining(command) => self.confirm_draining(*command),
             CommandKind::Transferred(command) => self.note_arrival(*command),
             CommandKind::JoinNode(command) => self.join_node(command),
             CommandKind::SetNode(command) => self.set_node(*command),

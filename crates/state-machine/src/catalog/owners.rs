@@ -8,10 +8,10 @@
 //! them.
 
 use super::{Catalog, QueueEntry, QueueState, invalid};
-use crate::command::{CreateQueue, QueueKind};
+use crate::command::{CreateQueue, QueueKind, QueueSettings};
 use crate::feature_level::GATEWAY_OPTIONS_LEVEL;
 use crate::ids::QueueUid;
-use crate::limits::GATEWAY_PREFIX;
+use crate::limits::{GATEWAY_PREFIX, TEMPORARY_EXPIRES_MS_MAX};
 use crate::reply::Rejection;
 
 /// Older gateways would not delete a queue that has outlasted its owner.
@@ -21,8 +21,22 @@ const OUTLASTING_LEVEL: u32 = 9;
 pub(super) type Ownership = (String, String, QueueUid);
 
 impl QueueEntry {
+    /// Whether it ends with the program that uses it.
+    #[must_use]
+    pub fn is_temporary(&self) -> bool {
+        !self.is_draining() && (!self.owner.is_empty() || self.settings.ends_when_unused())
+    }
+
     pub(super) fn ownership(&self) -> Option<Ownership> {
         (!self.owner.is_empty()).then(|| (self.namespace.clone(), self.owner.clone(), self.uid))
+    }
+}
+
+impl QueueSettings {
+    /// Whether a queue is deleted with its last consumer, or soon after its last use.
+    #[must_use]
+    pub fn ends_when_unused(&self) -> bool {
+        self.auto_delete || (1..=TEMPORARY_EXPIRES_MS_MAX).contains(&self.expires_ms)
     }
 }
 

@@ -70,7 +70,10 @@ impl Catalog {
     }
 
     fn delete_corrected(&mut self, correction: &QueueCorrection) {
-        let Some(entry) = self.queue(correction.uid).cloned() else { return };
+        // Deleting a draining row again would discard its messages.
+        let Some(entry) = self.queue(correction.uid).filter(|row| !row.is_draining()).cloned() else {
+            return;
+        };
         let delete = DeleteQueue {
             namespace: entry.namespace.clone(),
             name: entry.name.clone(),

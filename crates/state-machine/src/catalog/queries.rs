@@ -109,10 +109,10 @@ impl Catalog {
     }
 
     /// A page: up to `limit` rows of a kind of a namespace with names following `after` (empty = from the
-    /// first), by name.
+    /// first), by name. Draining rows are left out.
     #[must_use]
     pub fn list(&self, kind: QueueKind, namespace: &str, after: &str, limit: usize) -> Vec<&QueueEntry> {
-        self.entries_after(kind, namespace, after).take(limit).collect()
+        self.entries_after(kind, namespace, after).filter(|row| !row.is_draining()).take(limit).collect()
     }
 
     /// All rows of a kind of a namespace with names following `after`, by name.
@@ -153,7 +153,7 @@ impl Catalog {
 
 /// Whether the shard has something left to do for this row.
 pub(super) fn is_pending(entry: &QueueEntry) -> bool {
-    entry.state() != QueueState::Live
+    (entry.state() != QueueState::Live && !entry.is_draining())
         || entry.confirmed_version < entry.version
         || entry.migration.is_some()
         || entry.previous_shard.is_some()

@@ -183,6 +183,9 @@ impl Catalog {
         if self.level() < GATEWAY_OPTIONS_LEVEL {
             entry.owner.clear();
         }
+        if self.level() < crate::feature_level::FINISHED_TRANSFERS_LEVEL {
+            entry.draining = 0;
+        }
         entry.is_balanced &= self.level() >= crate::feature_level::LIVE_MOVES_LEVEL;
         entry.annotations = with_own_memory(&entry.annotations);
         entry

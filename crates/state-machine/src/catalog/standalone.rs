@@ -26,22 +26,26 @@ pub struct TopicName {
     pub name: String,
 }
 
-/// Finds standalone subscriptions by their topics.
+/// Finds the subscriptions that are not named after their topics: standalone and draining ones.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct StandaloneIndex {
     by_topic: BTreeSet<(QueueUid, QueueUid)>,
+    draining_by_topic: BTreeSet<(QueueUid, QueueUid)>,
 }
 
 impl StandaloneIndex {
     pub(super) fn insert(&mut self, entry: &QueueEntry) {
         if let Some(topic) = entry.standalone_topic() {
             self.by_topic.insert((topic, entry.uid));
+        } else if let Some(source) = entry.source.as_ref().filter(|_| entry.is_draining()) {
+            self.draining_by_topic.insert((source.topic, entry.uid));
         }
     }
 
     pub(super) fn remove(&mut self, entry: &QueueEntry) {
-        if let Some(topic) = entry.standalone_topic() {
-            self.by_topic.remove(&(topic, entry.uid));
+        if let Some(source) = &entry.source {
+            self.by_topic.remove(&(source.topic, entry.uid));
+            self.draining_by_topic.remove(&(source.topic, entry.uid));
         }
     }
 }
@@ -77,6 +81,12 @@ impl Catalog {
         uids.filter_map(|(_, uid)| self.queue(*uid))
     }
 
+    /// The draining subscriptions and bindings of a topic, by uid.
+    pub(super) fn draining_subscriptions(&self, topic: QueueUid) -> impl Iterator<Item = &QueueEntry> {
+        let uids = self.standalone.draining_by_topic.range((topic, 0)..=(topic, QueueUid::MAX));
+        uids.filter_map(|(_, uid)| self.queue(*uid))
+    }
+
     /// Whether the command creates a standalone subscription. Below the feature level such a name is
     /// rejected, as older replicas reject it.
     pub(super) fn creates_standalone(&self, command: &CreateQueue) -> bool {
@@ -93,7 +103,8 @@ impl Catalog {
     /// Deletes a topic, its bindings and its other subscriptions, and keeps its log.
     pub(super) fn keep_only_log(&mut self, mut topic: QueueEntry) -> Result<Reply, Rejection> {
         let name = format!("{DELETED_PREFIX}{}", topic.uid);
-        let mut rows: Vec<QueueEntry> = self.subscriptions(&topic).cloned().collect();
+        let mut rows: Vec<QueueEntry> =
+            self.subscriptions(&topic).filter(|row| !row.is_draining()).cloned().collect();
         for row in &mut rows {
             row.topic = None;
             if !row.is_standalone() {

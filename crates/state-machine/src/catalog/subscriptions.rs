@@ -9,7 +9,8 @@ use crate::limits::SUBSCRIPTIONS_MAX;
 use crate::reply::Rejection;
 
 impl Catalog {
-    /// The subscriptions and bindings of a topic, in whatever state, by name; then the standalone ones.
+    /// The subscriptions and bindings of a topic, in whatever state, by name; then the standalone and the
+    /// draining ones.
     pub fn subscriptions<'a>(&'a self, topic: &'a QueueEntry) -> impl Iterator<Item = &'a QueueEntry> {
         let first = format!("{}/", topic.name);
         let names = self.namespaces.get(&topic.namespace).filter(|_| topic.kind() == QueueKind::Topic);
@@ -19,7 +20,9 @@ impl Catalog {
             .take_while(move |(name, _)| name.starts_with(&first))
             .filter_map(|(_, uid)| self.queue(uid))
             .filter(|entry| entry.source.as_ref().is_some_and(|source| source.topic == topic.uid))
+            .filter(|entry| !entry.is_draining())
             .chain(self.standalone_subscriptions(topic.uid))
+            .chain(self.draining_subscriptions(topic.uid))
     }
 
     /// The topic, the conditions and the target of a new subscription or binding.

@@ -163,6 +163,23 @@ pub struct Transfer {
     /// earlier attempt that arrives late. From feature level 10.
     #[prost(bool, tag = "260")]
     pub refusal_is_final: bool,
+    /// With `from_queue`, a target that has no inbox for the source needs its current epoch here, and else
+    /// replies `VersionMismatch` with it. The sender must check that the source still exists *after* it has
+    /// learned the epoch. That proves that the target has not forgotten the source.
+    #[prost(uint64, tag = "290")]
+    pub inbox_epoch: u64,
+}
+
+/// See [`CommandKind::ForgetSources`]. A retry succeeds without effect.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct ForgetSources {
+    /// The target: a queue, topic or subscription.
+    #[prost(uint64, tag = "1")]
+    pub uid: QueueUid,
+    /// Queues, subscriptions and bindings that their shards have dropped. At most
+    /// [`SOURCES_MAX`](crate::limits::SOURCES_MAX).
+    #[prost(uint64, repeated, tag = "2")]
+    pub sources: Vec<QueueUid>,
 }
 
 /// A message on its way from one queue or topic to another.

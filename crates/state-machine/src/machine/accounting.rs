@@ -102,7 +102,9 @@ impl Machine {
         }
         let task_sets = [
             (&mut self.replaying, queue.replaying().is_some() && !queue.has_expired()),
-            (&mut self.expired, queue.has_expired()),
+            (&mut self.expired, if queue.is_draining() { queue.is_drained() } else { queue.has_expired() }),
+            (&mut self.draining, queue.is_draining()),
+            (&mut self.targets, queue.source_count() > 0),
             (&mut self.enqueuing, queue.has_due_messages() && !queue.has_expired()),
             (&mut self.unplanned, queue.unplanned_schedule().is_some() && !queue.has_expired()),
         ];

@@ -13,6 +13,10 @@ pub struct QueueActivity<'a> {
     pub kind: QueueKind,
     /// Whether the queue is closed for a move to another shard, which may be serving it already.
     pub is_closed: bool,
+    /// Whether the queue is deleted, and stays only for messages that are on their way out.
+    pub is_draining: bool,
+    /// The number of queues and bindings that send to it, or to its topic if that has more.
+    pub source_count: usize,
     /// The number of parked messages that are deferred.
     pub deferred_count: u64,
     /// How many of `deferred_count` were deferred below feature level 10, when gateways also deferred failed

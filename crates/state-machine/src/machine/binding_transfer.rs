@@ -75,8 +75,7 @@ impl Machine {
         let messages: Vec<TransferMessage> = next.map_while(into_resident_transfer).collect();
         // If the target rejects the messages (it is full, or has no inbox for the binding yet), the leader
         // retries later.
-        let transfer =
-            Transfer { uid: target, source: binding, messages, from_queue: false, refusal_is_final: false };
+        let transfer = Transfer { uid: target, source: binding, messages, ..Transfer::default() };
         if let Ok(through) = self.apply_transfer(&transfer, cascade, effects) {
             self.remove_transferred(binding, through);
         }
@@ -90,17 +89,17 @@ impl Machine {
         cascade: &mut Cascade,
         effects: &mut Effects,
     ) -> Result<Sequence, Rejection> {
-        let Transfer { uid: target, source, ref messages, from_queue, refusal_is_final } = *transfer;
+        let Transfer { uid: target, source, ref messages, from_queue, refusal_is_final, .. } = *transfer;
         if self.is_closed_or_moved(target) {
             return Err(Rejection::Moved);
         }
-        // Messages in a queue's outbox were deleted with that queue, so a late transfer must not deliver
-        // them.
-        if self.expired.contains(&target) || (from_queue && self.tombstones.contains(&source)) {
+        // What a dropped source had left in its outbox was discarded, so a late transfer must not deliver it.
+        if self.has_ended(target) || (from_queue && self.tombstones.contains(&source)) {
             return Err(Rejection::QueueGone);
         }
         let now = self.apply_time();
         let queue = queue_mut(&mut self.queues, &mut self.topics, target).ok_or(Rejection::QueueGone)?;
+        queue.check_inbox_epoch(transfer)?;
         mark_touched(&mut self.touched, queue);
         if from_queue {
             if let Some(topic) = queue.topic_uid()
@@ -233,14 +232,14 @@ impl Machine {
             mark_touched(&mut self.touched, queue);
             queue.close_inbox(inbox.binding);
         }
-        self.add_binding_tombstone(inbox.binding);
+        self.add_source_tombstone(inbox.binding);
         Reply::Done
     }
 
-    /// Adds a tombstone for a binding of another shard. A binding of this shard gets one when it is dropped.
-    fn add_binding_tombstone(&mut self, binding: QueueUid) {
-        if self.queue(binding).is_none() {
-            self.add_tombstone(binding);
+    /// Adds a tombstone for a source of another shard. A source of this shard gets one when it is dropped.
+    pub(super) fn add_source_tombstone(&mut self, source: QueueUid) {
+        if self.queue(source).is_none() {
+            self.add_tombstone(source);
         }
     }
 }

@@ -61,7 +61,11 @@ impl Machine {
             seen.push((*uid, is_in_scope(&books.namespace, has_unread)));
         }
         match scope {
-            BooksScope::DeletedIn(_) => {}
+            BooksScope::DeletedIn(wanted) => {
+                for &uid in self.draining.range(first..).take(count + 1) {
+                    seen.push((uid, self.queue(uid).is_some_and(|queue| queue.full_name().0 == wanted)));
+                }
+            }
             BooksScope::Namespace(wanted) => {
                 let queues = self.queues.range(first..).take(count + 1);
                 for (uid, queue) in queues.chain(self.topics.range(first..).take(count + 1)) {

@@ -13,7 +13,8 @@ impl Machine {
     /// Applies one command on a shard. First rejects it if its queue has expired or moved, or if the
     /// cluster's feature level is too low for it.
     pub(super) fn apply_shard(&mut self, kind: &CommandKind, effects: &mut Effects) -> Reply {
-        if !self.expired.is_empty() && kind.queue_uid().is_some_and(|uid| self.expired.contains(&uid)) {
+        let may_have_ended = !(self.expired.is_empty() && self.draining.is_empty());
+        if may_have_ended && kind.queue_uid().is_some_and(|uid| self.has_ended(uid)) {
             return queue_gone();
         }
         // The catalog's first command for a restored queue opens all queues of that restore.
@@ -110,6 +111,7 @@ impl Machine {
             }
             CommandKind::OpenInbox(inbox) => self.open_inbox(*inbox),
             CommandKind::CloseInbox(inbox) => self.close_inbox(*inbox),
+            CommandKind::ForgetSources(command) => self.forget_sources(command),
             CommandKind::HandOver(command) => self.hand_over(command, effects),
             CommandKind::Restore(restore) => self.restore(restore),
             CommandKind::CatchUp(command) => self.catch_up(command),

@@ -195,7 +195,7 @@ impl Machine {
             // These rejections change nothing. They may depend on state that only this shard has, so a replay
             // could decide differently.
             (_, Reply::Rejected(Rejection::Moved | Rejection::QueueGone))
-            | (CommandKind::DropQueue(_), Reply::Rejected(_)) => {}
+            | (CommandKind::DropQueue(_) | CommandKind::ForgetSources(_), Reply::Rejected(_)) => {}
             _ if journal.covers(uid) => {
                 record(&mut self.journal, uid, || JournalChange::Command(kind.clone().into()));
             }

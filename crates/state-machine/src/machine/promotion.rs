@@ -33,7 +33,7 @@ impl Machine {
     pub fn inventory(&self) -> Inventory {
         let mut queues = self.held_queues(false);
         queues.extend(self.complete_staged().into_iter().flat_map(|staged| staged.held_queues(true)));
-        let deleted: Vec<QueueUid> = self.tombstones.iter().copied().collect();
+        let deleted: Vec<QueueUid> = self.tombstones.union(&self.draining).copied().collect();
         let uids = queues.iter().map(|queue| queue.row_uid).chain(deleted.last().copied());
         let last_uid = uids.fold(self.last_restored_uid(), u64::max);
         let closed = self.queue_uids().filter(|uid| self.is_closed_or_moved(*uid)).collect();

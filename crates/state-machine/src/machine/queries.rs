@@ -11,6 +11,7 @@ use super::{
 use crate::catalog::Catalog;
 use crate::command::{QueueKind, QueueSettings, Receive, Send, Transfer};
 use crate::digest;
+use crate::feature_level::FINISHED_TRANSFERS_LEVEL;
 use crate::ids::{Id128, QueueUid, Sequence, TimestampMs, Token};
 use crate::queue::Queue;
 use crate::reply::{HeldGroup, Rejection, Reply};
@@ -95,7 +96,8 @@ impl Machine {
     pub fn queue_info(&self, uid: QueueUid) -> Option<QueueInfo> {
         let queue = self.queue(uid)?;
         let is_subscription = |member: &QueueUid| {
-            self.queue(*member).is_some_and(|member| member.kind() == QueueKind::Subscription)
+            self.queue(*member)
+                .is_some_and(|member| member.kind() == QueueKind::Subscription && !member.is_draining())
         };
         let members = queue.topic().into_iter().flat_map(|topic| topic.subscriptions());
         let subscription_count = members.filter(is_subscription).count() as u64;
@@ -161,7 +163,7 @@ impl Machine {
     /// [`Self::next_expired`] and [`Self::next_unplanned`].
     #[must_use]
     pub fn has_leader_tasks(&self) -> bool {
-        !self.replaying.is_empty() || self.first_deletable().is_some() || !self.unplanned.is_empty()
+        !self.replaying.is_empty() || self.deletable().next().is_some() || !self.unplanned.is_empty()
     }
 
     /// A counter that increases whenever a route is added to [`Self::pending_routes`], so that the leader can
@@ -197,16 +199,25 @@ impl Machine {
     /// delete.
     #[must_use]
     pub fn next_expired(&self) -> Option<(QueueUid, String, String, QueueKind)> {
-        let queue = self.first_deletable()?;
-        let (namespace, name) = queue.full_name();
-        Some((queue.uid(), namespace.to_owned(), name.to_owned(), queue.kind()))
+        self.all_expired().next()
     }
 
-    /// The first expired queue that can be deleted. One with dead letters for a gateway stays until they have
-    /// arrived.
-    fn first_deletable(&self) -> Option<&Queue> {
-        let mut expired = self.expired.iter().filter_map(|uid| self.queue(*uid));
-        expired.find(|queue| !queue.has_dead_letters_for_gateway())
+    /// Like [`Self::next_expired`], for all of them. A deleted queue that is drained counts too.
+    pub fn all_expired(&self) -> impl Iterator<Item = (QueueUid, String, String, QueueKind)> {
+        self.deletable().map(|queue| {
+            let (namespace, name) = queue.full_name();
+            (queue.uid(), namespace.to_owned(), name.to_owned(), queue.kind())
+        })
+    }
+
+    /// The expired queues that can be deleted. One with dead letters for a gateway stays until they have
+    /// arrived. Below the feature level at which a queue drains, so does one with any message on its way out.
+    fn deletable(&self) -> impl Iterator<Item = &Queue> {
+        let can_drain = self.level >= FINISHED_TRANSFERS_LEVEL;
+        let expired = self.expired.iter().filter_map(|uid| self.queue(*uid));
+        expired.filter(move |queue| {
+            !queue.has_dead_letters_for_gateway() && (can_drain || queue.departure_count() == 0)
+        })
     }
 
     /// The next schedule for which the leader must compute the next firing and propose a
@@ -274,10 +285,16 @@ impl Machine {
     /// `None` if the target is not on this shard, or has no inbox for the binding yet.
     ///
     /// # Errors
-    /// `QueueFull` if it would accept none.
+    /// Why it would accept none, such as `QueueFull`.
     #[must_use]
     pub fn transfer_room(&self, transfer: &Transfer) -> Option<Result<usize, Rejection>> {
         let target = self.queue(transfer.uid)?;
+        if self.has_ended(transfer.uid) {
+            return Some(Err(Rejection::QueueGone));
+        }
+        if let Err(rejection) = target.check_inbox_epoch(transfer) {
+            return Some(Err(rejection));
+        }
         let store = self.topic_of(target).unwrap_or(target);
         target.transfer_room(store, transfer.source, &transfer.messages, transfer.from_queue, self.level)
     }

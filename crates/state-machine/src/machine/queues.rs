@@ -37,7 +37,9 @@ impl Machine {
         if put.namespace.len() > limits::NAME_BYTES_MAX || put.name.len() > limits::NAME_BYTES_MAX {
             return invalid("a name that is too long");
         }
-        if self.tombstones.contains(&put.uid) {
+        let topic = put.source.as_ref().map(|source| source.topic);
+        let is_draining = topic.into_iter().chain([put.uid]).any(|uid| self.draining.contains(&uid));
+        if is_draining || self.tombstones.contains(&put.uid) {
             return queue_gone();
         }
         if self.is_being_restored(put.uid) {
@@ -97,6 +99,8 @@ impl Machine {
             self.notable_books.remove(&uid);
             self.replaying.remove(&uid);
             self.expired.remove(&uid);
+            self.draining.remove(&uid);
+            self.targets.remove(&uid);
             self.unplanned.remove(&uid);
             self.enqueuing.remove(&uid);
             self.set_routes(uid, &[]);

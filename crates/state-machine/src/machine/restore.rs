@@ -196,6 +196,7 @@ pub(super) fn catalog_command_uid(kind: &CommandKind) -> Option<QueueUid> {
         CommandKind::PutQueue(put) => Some(put.uid),
         CommandKind::DropQueue(drop) => Some(drop.uid),
         CommandKind::OpenInbox(inbox) | CommandKind::CloseInbox(inbox) => Some(inbox.uid),
+        CommandKind::ForgetSources(forget) => Some(forget.uid),
         CommandKind::Transfer(transfer) => Some(transfer.uid),
         _ => None,
     }
@@ -409,6 +410,8 @@ impl Machine {
         self.last_fired.append(&mut other.last_fired);
         self.replaying.append(&mut other.replaying);
         self.expired.append(&mut other.expired);
+        self.draining.append(&mut other.draining);
+        self.targets.append(&mut other.targets);
         self.unplanned.append(&mut other.unplanned);
         self.enqueuing.append(&mut other.enqueuing);
         self.routes_opened_total += other.pending_routes.len() as u64;

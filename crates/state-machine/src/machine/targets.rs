@@ -1,14 +1,19 @@
 //! Queries about a queue as the target of messages from other shards.
 //!
 //! Before a transaction commits, its node checks that targets on other shards would accept the messages.
-//! Before a queue is deleted, its sources must learn which messages it has accepted from them.
+//! Before a queue is deleted, its sources must learn which messages it has accepted from them. After a
+//! source is deleted, its targets forget it.
 
-use super::Machine;
+use std::ops::Bound;
+
 use super::queues::members;
-use crate::command::{DropQueue, Send, Transaction, Transferred};
+use super::{Machine, invalid, mark_touched, queue_mut};
+use crate::command::{DropQueue, ForgetSources, Send, Transaction, Transferred};
 use crate::digest;
 use crate::effects::Effects;
+use crate::feature_level::FINISHED_TRANSFERS_LEVEL;
 use crate::ids::QueueUid;
+use crate::limits::SOURCES_MAX;
 use crate::queue::{Queue, body_bytes};
 use crate::reply::{Rejection, Reply};
 
@@ -89,9 +94,36 @@ impl Machine {
         (taken, sum)
     }
 
+    /// The first queue, topic or subscription above the uid `after` that has inboxes, with their sources.
+    #[must_use]
+    pub fn next_target(&self, after: QueueUid) -> Option<(QueueUid, Vec<QueueUid>)> {
+        let uid = *self.targets.range((Bound::Excluded(after), Bound::Unbounded)).next()?;
+        Some((uid, self.queue(uid)?.sources().collect()))
+    }
+
+    pub(super) fn forget_sources(&mut self, command: &ForgetSources) -> Reply {
+        if self.level < FINISHED_TRANSFERS_LEVEL {
+            return Reply::Rejected(Rejection::Unsupported);
+        }
+        if command.sources.len() > SOURCES_MAX {
+            return invalid("more sources than a target can have");
+        }
+        if let Some(queue) = queue_mut(&mut self.queues, &mut self.topics, command.uid) {
+            mark_touched(&mut self.touched, queue);
+            queue.forget_sources(&command.sources);
+        }
+        // The promotion of a standby must not revive a source from a shard that lags behind this one.
+        command.sources.iter().for_each(|source| self.add_source_tombstone(*source));
+        Reply::Done
+    }
+
     /// Drops a queue, unless it has accepted more transfers since the caller read [`Self::inboxes`]. Their
-    /// sources may not know that yet, and would keep messages that have already arrived.
+    /// sources may not know that yet, and would keep messages that have already arrived. A queue whose own
+    /// messages have yet to arrive drains instead.
     pub(super) fn drop_if_inboxes_match(&mut self, command: DropQueue, effects: &mut Effects) -> Reply {
+        if self.drain_before_drop(command, effects) {
+            return Reply::Draining;
+        }
         let (rows, actual) = self.inboxes(command.uid);
         if !rows.is_empty() && command.inboxes_digest.is_some_and(|expected| expected != actual) {
             return Reply::Rejected(Rejection::VersionMismatch { actual });

@@ -144,7 +144,7 @@ impl Machine {
         if self.is_closed_or_moved(uid) {
             return Err(Rejection::Moved);
         }
-        self.queue(uid).filter(|_| !self.expired.contains(&uid)).ok_or(Rejection::QueueGone)
+        self.queue(uid).filter(|_| !self.has_ended(uid)).ok_or(Rejection::QueueGone)
     }
 
     /// Executes a checked transaction. Takes come before settles, because a settle may deliver the next

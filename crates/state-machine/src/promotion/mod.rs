@@ -31,7 +31,7 @@ pub struct Inventory {
     /// The queues of which it has all rows.
     #[prost(message, repeated, tag = "1")]
     pub queues: Vec<HeldQueue>,
-    /// Queues that it knows to be deleted.
+    /// Queues that it knows to be deleted. It still has those that are draining.
     #[prost(uint64, repeated, tag = "2")]
     pub deleted: Vec<QueueUid>,
     /// Queues that have moved to or from it.

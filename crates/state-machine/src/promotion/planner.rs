@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{HeldQueue, InboxCorrection, Inventory, Promotion, QueueCorrection, ShardCorrection};
 use crate::catalog::{Catalog, QueueEntry, QueueState};
-use crate::command::PutQueue;
+use crate::command::{PutQueue, QueueKind};
 use crate::ids::{QueueUid, RaftGroupId, Sequence};
 
 /// The uids that a promotion skips, because the original region may have assigned them without the standby
@@ -28,6 +28,8 @@ struct Planner<'a> {
     inventories: &'a BTreeMap<RaftGroupId, Inventory>,
     copies: BTreeMap<(QueueUid, RaftGroupId), &'a HeldQueue>,
     deleted: BTreeSet<QueueUid>,
+    /// The deleted queues of which a shard has only a tombstone.
+    dropped: BTreeSet<QueueUid>,
     moved: BTreeSet<(QueueUid, RaftGroupId)>,
     /// The shard of each queue that has been decided.
     homes: BTreeMap<QueueUid, RaftGroupId>,
@@ -48,6 +50,7 @@ pub fn plan(
         inventories,
         copies: BTreeMap::new(),
         deleted: BTreeSet::new(),
+        dropped: BTreeSet::new(),
         moved: BTreeSet::new(),
         homes: BTreeMap::new(),
         promotion: Promotion {
@@ -60,6 +63,9 @@ pub fn plan(
     for (&group, inventory) in inventories {
         planner.copies.extend(inventory.queues.iter().map(|queue| ((queue.uid, group), queue)));
         planner.deleted.extend(&inventory.deleted);
+        planner
+            .dropped
+            .extend(inventory.deleted.iter().filter(|uid| !planner.copies.contains_key(&(**uid, group))));
         planner.moved.extend(inventory.moved.iter().map(|uid| (*uid, group)));
     }
     // A part is only deleted with its partitioned queue.
@@ -166,7 +172,11 @@ impl<'a> Planner<'a> {
 
     fn remove_strays(&mut self, catalog: &Catalog) {
         for ((uid, group), copy) in std::mem::take(&mut self.copies).into_iter().rev() {
-            if self.homes.get(&uid) == Some(&group) {
+            // This source has drained in the original region. It could not do so again, because a target that
+            // has its tombstone accepts nothing from it.
+            let has_drained = self.dropped.contains(&uid)
+                && catalog.queue(uid).is_some_and(|entry| entry.kind() != QueueKind::Topic);
+            if self.homes.get(&uid) == Some(&group) && !has_drained {
                 continue;
             }
             self.shard(group).removed.push(uid);

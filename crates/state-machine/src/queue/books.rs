@@ -170,7 +170,7 @@ impl Queue {
             here: if is_topic { self.stored_records() } else { self.messages.len() + self.waiting().0 },
             ends: row.ends.clone(),
             since_ms: row.since_ms,
-            deleted_ms: 0,
+            deleted_ms: self.draining_since_ms().unwrap_or(0),
             is_upper_bound: row.is_upper_bound,
         };
         EndRow::of(&mut books.ends, EndReason::Acked).count = self.totals.acked - row.relabelled_acks;

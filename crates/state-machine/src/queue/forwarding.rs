@@ -67,7 +67,7 @@ impl Queue {
 
     /// Where all messages go now, and why.
     #[inline]
-    fn forward_route(&self) -> Option<(QueueUid, LeaveReason)> {
+    pub(super) fn forward_route(&self) -> Option<(QueueUid, LeaveReason)> {
         let settings = self.settings();
         match settings.forward_to_uid {
             _ if settings.forward_paused => None,

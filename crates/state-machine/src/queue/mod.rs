@@ -29,6 +29,7 @@ use crate::reply::Reply;
 use crate::wall_clock::{ApplyTime, WallClock};
 
 mod books;
+mod draining;
 mod forwarding;
 mod part;
 mod promotion;
@@ -290,6 +291,7 @@ impl Queue {
             || self.needs_pull()
             || self.is_revising()
             || self.must_forward()
+            || self.has_leftovers()
             || self.lacks_expiry_timer();
         let own =
             [self.forget_due_ms(0), self.retain_due_ms(), self.idle_expiry_due_ms(), at_once.then_some(0)];

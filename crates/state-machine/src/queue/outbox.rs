@@ -186,7 +186,8 @@ impl Queue {
 
     /// Parks messages whose target cannot take them. A standalone subscription goes on delivering those that
     /// were out of attempts, like all others while its target is deleted. Forwarded messages wait again, if
-    /// the queue knows by now that their target is gone, and does not make dead letters of them.
+    /// the queue knows by now that their target is gone, and does not make dead letters of them. A draining
+    /// binding gives up its backlog.
     pub(crate) fn park_undeliverable(
         &mut self,
         context: &mut ApplyContext<'_>,
@@ -195,6 +196,9 @@ impl Queue {
         let is_deleted = command.numbers.is_empty();
         if is_deleted && self.still_follows(command.target) {
             return Reply::Rejected(Rejection::Invalid("the queue still names this target".into()));
+        }
+        if is_deleted && self.is_draining() && self.binding_target() == Some(command.target) {
+            self.end_waiting(context);
         }
         let why = if is_deleted { ParkReason::TargetDeleted } else { ParkReason::DeadLetterCycle };
         let all = self.messages.outbox().entries_for(command.target);

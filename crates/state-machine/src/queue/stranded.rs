@@ -16,7 +16,8 @@ impl Queue {
     /// The message that [`Self::free_stranded`] can take now.
     #[inline]
     pub(super) fn next_stranded(&self) -> Option<Sequence> {
-        if !self.settings().targets_by_name {
+        // The settings of a draining queue do not follow its targets any more.
+        if !self.settings().targets_by_name || self.is_draining() {
             return None;
         }
         let first = self.messages.parked().first_stranded();
@@ -52,6 +53,7 @@ impl Queue {
     /// would leave for it again at once.
     pub(super) fn still_follows(&self, target: QueueUid) -> bool {
         self.settings().targets_by_name
+            && !self.is_draining()
             && (self.settings().forward_to_uid == target || self.live_dead_letter_target() == Some(target))
     }
 

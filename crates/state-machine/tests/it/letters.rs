@@ -218,6 +218,7 @@ impl World {
             messages,
             from_queue: true,
             refusal_is_final: false,
+            inbox_epoch: 0,
         }
     }
 
@@ -406,6 +407,7 @@ fn nothing_comes_from_a_queue_that_was_deleted() {
         source,
         messages: vec![TransferMessage { sequence: 1, payload: "7".into(), ..TransferMessage::default() }],
         from_queue: true,
+        inbox_epoch: 0,
         refusal_is_final: false,
     };
     assert_eq!(

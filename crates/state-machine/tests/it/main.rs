@@ -9,6 +9,7 @@ mod books;
 mod bounded;
 mod catalog;
 mod commitment;
+mod draining;
 mod failover;
 mod forwarding;
 mod garbage;

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use phalanx_state_machine::catalog::{QueueEntry, QueueState};
+use phalanx_state_machine::catalog::{Draining, QueueEntry, QueueState};
 use phalanx_state_machine::command::{
-    Bootstrap, CommandKind, CreateQueue, DeleteQueue, DropQueue, HandOverStep, Inbox, LateAck, MoveMessages,
-    MoveQueue, MoveStep, NewMessage, PutQueue, QueueKind, QueueSettings, Receive, Restore, RestoreNext, Send,
-    Settle, SettleAction, SettleItem, StepMove, Tick, TokenRange, Transfer, TransferMessage, Transferred,
-    UpdateQueue,
+    Bootstrap, CommandKind, ConfirmQueue, CreateQueue, DeleteQueue, DropQueue, ForgetSources, HandOverStep,
+    Inbox, LateAck, MoveMessages, MoveQueue, MoveStep, NewMessage, PutQueue, QueueKind, QueueSettings,
+    Receive, Restore, RestoreNext, Send, Settle, SettleAction, SettleItem, StepMove, Tick, TokenRange,
+    Transfer, TransferMessage, Transferred, UpdateQueue,
 };
 use phalanx_state_machine::feature_level::LEVEL;
 use phalanx_state_machine::machine::{MachineKind, TransferRoute};
@@ -131,8 +131,14 @@ impl Region {
         let page = self.machine(group).outbox_page(route, 1_000, u64::MAX).unwrap();
         let message = |sequence| TransferMessage { sequence, ..TransferMessage::default() };
         let messages = page.messages.iter().map(|one| message(one.number)).collect();
-        let transfer =
-            Transfer { uid: target.uid, source: route.source, messages, from_queue, refusal_is_final: false };
+        let transfer = Transfer {
+            uid: target.uid,
+            source: route.source,
+            messages,
+            from_queue,
+            refusal_is_final: false,
+            inbox_epoch: 0,
+        };
         let reply = self.apply(target.group, CommandKind::Transfer(transfer));
         let Reply::Transferred { through } = reply else { panic!("{reply:?}") };
         let target = if from_queue { target.uid } else { 0 };
@@ -332,6 +338,29 @@ fn a_partitioned_queue_goes_as_a_whole_if_one_shard_has_seen_its_deletion() {
     region.promote();
     region.reconcile();
     assert_eq!(region.entries(), []);
+}
+
+#[test]
+fn a_draining_queue_goes_on_after_a_promotion_unless_its_target_has_forgotten_it() {
+    for is_forgotten in [false, true] {
+        let mut region = Region::new();
+        (0..SHARDS).for_each(|_| region.create(QueueKind::Queue, "", ""));
+        region.reconcile();
+        let [source, target, _] = &region.entries()[..] else { panic!() };
+        let QueueEntry { uid, namespace, name, kind, group, version, .. } = source.clone();
+        region.send_on(source, target);
+        region.apply(0, CommandKind::DeleteQueue(DeleteQueue { namespace, name, kind, uid }));
+        region.apply(group, CommandKind::DropQueue(DropQueue { uid, inboxes_digest: Some(0) }));
+        region.apply(0, CommandKind::ConfirmDraining(ConfirmQueue { uid, version, dropped: false }));
+        if is_forgotten {
+            let forget = ForgetSources { uid: target.uid, sources: vec![uid] };
+            region.apply(target.group, CommandKind::ForgetSources(forget));
+        }
+        region.promote();
+        assert_eq!(region.entry(uid).unwrap().draining(), Draining::Delivers);
+        assert!(region.machine(0).catalog_state().unwrap().is_pending(uid));
+        assert_eq!(region.machine(group).departures(uid).len(), usize::from(!is_forgotten));
+    }
 }
 
 #[test]

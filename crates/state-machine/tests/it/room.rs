@@ -244,6 +244,7 @@ fn group_states_beyond_the_allowance_count_in_the_size_of_their_queue() {
             messages,
             from_queue: true,
             refusal_is_final: false,
+            inbox_epoch: 0,
         })),
         "is full",
     );

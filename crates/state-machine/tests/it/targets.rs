@@ -20,7 +20,7 @@ const OLD: u64 = 2;
 const NEW: u64 = 3;
 const SHARD: MachineKind = MachineKind::Shard(1);
 
-fn reload(driver: &mut Driver, rows: &mut Rows, kind: MachineKind) {
+pub fn reload(driver: &mut Driver, rows: &mut Rows, kind: MachineKind) {
     invariants::check(&driver.machine).unwrap();
     rows.checkpoint(&mut driver.machine, false);
     let loaded = rows.load(kind).unwrap();
@@ -28,7 +28,7 @@ fn reload(driver: &mut Driver, rows: &mut Rows, kind: MachineKind) {
     driver.machine = loaded;
 }
 
-fn raise(driver: &mut Driver, level: u32) {
+pub fn raise(driver: &mut Driver, level: u32) {
     assert_eq!(driver.one(CommandKind::RaiseLevel(RaiseLevel { level })), Reply::Done);
 }
 
@@ -308,7 +308,14 @@ fn configure(driver: &mut Driver, uid: u64, settings: QueueSettings) {
 fn forward(driver: &mut Driver, numbers: &[u64]) -> Option<u64> {
     let message = |number: &u64| TransferMessage { sequence: *number, ..TransferMessage::default() };
     let messages = numbers.iter().map(message).collect();
-    let transfer = Transfer { uid: OLD, source: SOURCE, messages, from_queue: true, refusal_is_final: true };
+    let transfer = Transfer {
+        uid: OLD,
+        source: SOURCE,
+        messages,
+        from_queue: true,
+        refusal_is_final: true,
+        inbox_epoch: 0,
+    };
     match driver.one(CommandKind::Transfer(transfer)) {
         Reply::Transferred { through } => Some(through),
         Reply::Rejected(Rejection::QueueFull(_)) => None,

@@ -695,6 +695,7 @@ fn transfer(rng: &mut Rng) -> CommandKind {
         messages,
         from_queue: rng.chance(50),
         refusal_is_final: rng.chance(30),
+        inbox_epoch: 0,
     })
 }
 

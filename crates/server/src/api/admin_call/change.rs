@@ -7,7 +7,7 @@ use std::time::Duration;
 use phalanx_proto::any_message::UnaryMessage;
 use phalanx_proto::v1;
 use phalanx_state_machine::catalog::records::RecordSelection;
-use phalanx_state_machine::catalog::{Catalog, QueueEntry, QueueState};
+use phalanx_state_machine::catalog::{Catalog, Draining, QueueEntry, QueueState};
 use phalanx_state_machine::command::{
     Annotations, Command, CommandKind, DeleteQueue, QueueKind, UpdateQueue,
 };
@@ -30,6 +30,9 @@ use crate::status::{self, Reason};
 
 /// How stale a gateway's routing table can be: 20 ms, plus a margin for clock drift.
 const ROUTING_STALENESS_MAX: Duration = Duration::from_millis(21);
+/// How long a deletion waits for messages that are on their way out. After that they arrive in the
+/// background.
+const DRAINING_WAIT_MAX: Duration = Duration::from_secs(3);
 /// Marks the dead-letter queues that the gateway for Service Bus makes.
 const SOURCE_ANNOTATION: &str = "servicebus.source";
 
@@ -147,26 +150,11 @@ async fn change(replica: &Replica, deadline: Instant, command: CommandKind) -> R
         Reply::Queue(row) => *row,
         other => return Err(status::unexpected_reply(other)),
     };
-    let late = format!(
-        "the change of {:?} is in the catalog, but its shard has not applied it in time: it will",
-        row.name
-    );
-    let is_confirmed =
-        |now: &QueueEntry| now.confirmed_version >= row.version && now.state() != QueueState::Creating;
-    let is_behind =
-        |part: &QueueEntry| part.state() != QueueState::Live || part.confirmed_version < part.version;
-    let applied = wait_applied(replica, deadline, late, |catalog| match catalog.queue(row.uid) {
-        _ if catalog.parts_of(&row).any(is_behind) => None,
-        // A deleted topic's log stays while it has standalone subscriptions.
-        Some(now) if is_deletion && now.state() != QueueState::Deleting => {
-            let is_done = is_confirmed(now) && catalog.subscriptions(now).all(QueueEntry::is_standalone);
-            is_done.then_some(None)
-        }
-        Some(now) => (!is_deletion && is_confirmed(now)).then(|| Some(now.clone())),
-        // If it was not deleted by this call, then by a later one.
-        None => Some(None),
-    });
-    let row = applied.await?.unwrap_or(row);
+    let row = if is_deletion {
+        wait_deleted(replica, deadline, &row).await.map(|()| row)?
+    } else {
+        wait_changed(replica, deadline, &row).await?.unwrap_or(row)
+    };
     if is_deletion && has_records(replica, &row.namespace) {
         // Records can describe routes to the queue, and the caller's next send may arrive at any gateway.
         tokio::time::sleep(ROUTING_STALENESS_MAX).await;
@@ -181,6 +169,59 @@ async fn change(replica: &Replica, deadline: Instant, command: CommandKind) -> R
         new_topic::wait_if_retaining(replica, &row).await;
     }
     Ok(row)
+}
+
+/// Waits until the shards have applied a creation or an update. Returns the row, unless a later call has
+/// deleted it.
+async fn wait_changed(
+    replica: &Replica,
+    deadline: Instant,
+    row: &QueueEntry,
+) -> Result<Option<QueueEntry>, Status> {
+    let late = format!(
+        "the change of {:?} is in the catalog, but its shard has not applied it in time: it will",
+        row.name
+    );
+    let is_behind = |part: &QueueEntry| {
+        !part.is_draining() && (part.state() != QueueState::Live || part.confirmed_version < part.version)
+    };
+    let applied = wait_applied(replica, deadline, late, |catalog| match catalog.queue(row.uid) {
+        _ if catalog.parts_of(row).any(is_behind) => None,
+        Some(now) if !now.is_draining() => is_confirmed(now, row).then(|| Some(now.clone())),
+        _ => Some(None),
+    });
+    applied.await
+}
+
+/// Waits until the name is free, and then for at most [`DRAINING_WAIT_MAX`] until the messages that were on
+/// their way out have arrived.
+async fn wait_deleted(replica: &Replica, deadline: Instant, row: &QueueEntry) -> Result<(), Status> {
+    let late = format!(
+        "the deletion of {:?} is in the catalog, but its shard has not applied it in time: it will, after \
+         the messages that are on their way out",
+        row.name
+    );
+    let is_done = |catalog: &Catalog, may_stay: fn(&QueueEntry) -> bool| {
+        let is_done = match catalog.queue(row.uid) {
+            // A deleted topic's log stays while it has standalone subscriptions.
+            Some(now) if now.state() != QueueState::Deleting => {
+                is_confirmed(now, row)
+                    && catalog.subscriptions(now).all(|one| one.is_standalone() || may_stay(one))
+            }
+            now => now.is_none_or(may_stay),
+        };
+        (is_done && catalog.parts_of(row).all(may_stay)).then_some(())
+    };
+    let delivers = |one: &QueueEntry| one.draining() == Draining::Delivers;
+    wait_applied(replica, deadline, late, |catalog| is_done(catalog, delivers)).await?;
+    let drained = replica.wait_until(|machine| is_done(machine.catalog_state()?, |_| false));
+    _ = tokio::time::timeout(DRAINING_WAIT_MAX.min(time_left(deadline) / 2), drained).await;
+    Ok(())
+}
+
+/// Whether the shard has the version of `changed`, or a later one.
+fn is_confirmed(now: &QueueEntry, changed: &QueueEntry) -> bool {
+    now.confirmed_version >= changed.version && now.state() != QueueState::Creating
 }
 
 /// Rejects the deletion of a dead-letter queue that a gateway has created for a queue or subscription which

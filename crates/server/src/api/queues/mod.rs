@@ -230,7 +230,9 @@ impl Queues for AdminApi {
             let found = replica.group.read(|machine| {
                 let catalog = machine.catalog_state()?;
                 let entry = catalog.lookup(namespace, name)?;
-                let kind = entry.kind().noun().to_owned();
+                // Clients check the kind before a deletion, and `queue delete` discards whatever is draining.
+                let kind =
+                    if entry.is_draining() { QueueKind::Queue } else { entry.kind() }.noun().to_owned();
                 Some(v1::LookupResponse {
                     uid: entry.uid,
                     version: entry.version,

@@ -10,9 +10,11 @@ use tokio::time::Instant;
 use tonic::{Response, Status};
 
 use crate::api::admin_call::{AdminCall, ExpectedQueue, all_changed, submit};
+use crate::api::retry::time_left;
 use crate::net::forward::CallKind;
 use crate::replica::Replica;
 use crate::routing::catalog_reader::check_option_level;
+use crate::routing::departures;
 use crate::status;
 
 pub(super) async fn run(
@@ -43,6 +45,9 @@ async fn purge_one(
         )?;
     }
     call.at_queue(&call.request.name, ExpectedQueue::Uid(uid), CallKind::Write, async |replica, entry| {
+        if !keep_in_flight {
+            departures::wait_before_purge(&replica, entry.uid, time_left(call.deadline) / 2).await;
+        }
         let purge = Purge { uid: entry.uid, keep_in_flight, before: 0, forget_dedup_ids };
         purge_pages(&replica, purge, call.deadline).await.map(|removed| v1::PurgeQueueResponse { removed })
     })

@@ -300,7 +300,7 @@ pub(super) fn children(
     let found = replica.group.read(|machine| {
         let catalog = machine.catalog_state()?;
         let topic = catalog.lookup(namespace, topic).filter(|entry| entry.kind() == QueueKind::Topic)?;
-        let all = catalog.subscriptions(topic).filter(|entry| entry.kind() == kind);
+        let all = catalog.subscriptions(topic).filter(|entry| entry.kind() == kind && !entry.is_draining());
         let all = all.filter(|entry| !entry.is_standalone() && entry.name.as_str() > after);
         Some(all.take(size + 1).cloned().collect::<Vec<_>>())
     });

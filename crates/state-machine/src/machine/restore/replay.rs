@@ -92,12 +92,14 @@ impl Machine {
         }
         let effects = &mut Effects::dropped();
         match kind {
+            CommandKind::DropQueue(drop) if self.drain_before_drop(drop, effects) => {}
             CommandKind::DropQueue(_) => {
                 self.with_subscriptions(uid)
                     .into_iter()
                     .for_each(|member| self.remove_queue(member, effects));
             }
             CommandKind::CloseInbox(inbox) => _ = self.touch(uid)?.close_inbox(inbox.binding),
+            CommandKind::ForgetSources(forget) => self.touch(uid)?.forget_sources(&forget.sources),
             _ => _ = self.apply_shard(&kind, effects),
         }
         Ok(())

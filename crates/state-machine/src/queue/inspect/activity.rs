@@ -21,6 +21,8 @@ impl Queue {
             numbers,
             kind: self.kind(),
             is_closed,
+            is_draining: self.is_draining(),
+            source_count: self.source_count().max(topic.map_or(0, Self::source_count)),
             deferred_count: self.messages.parked().len() - self.messages.parked().failures().len() as u64,
             old_deferral_count: self.messages.parked().old_deferral_count(),
             has_offered,

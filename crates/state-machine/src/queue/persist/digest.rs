@@ -128,6 +128,7 @@ impl Queue {
             )
             ^ words_if_used(57, &[fair_by])
             ^ words_if_used(70, &[u64::from(self.consumers.slow_start())])
+            ^ words_if_used(290, &[u64::from(self.is_draining()), self.inboxes.epoch()])
             ^ words_if_used(155, &[self.priority_turn])
             ^ settings.hash_of_newer()
     }

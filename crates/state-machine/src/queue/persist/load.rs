@@ -78,7 +78,7 @@ fn load_totals(row: &QueueRow) -> Result<Totals, LoadError> {
 fn load_inboxes(row: &QueueRow, is_binding: bool) -> Result<Inboxes, LoadError> {
     ensure(!is_binding || row.inboxes.is_empty(), "a binding with an inbox")?;
     ensure(row.inboxes.len() <= SOURCES_MAX, "too many bindings feed it")?;
-    let inboxes = Inboxes::of_rows(&row.inboxes);
+    let inboxes = Inboxes::of_rows(&row.inboxes, row.inbox_epoch);
     ensure(inboxes.to_rows() == row.inboxes, "inboxes out of order")?;
     Ok(inboxes)
 }
@@ -91,7 +91,7 @@ impl QueueLoader {
         let put = put_of_row(uid, &row)?;
         let mut queue = Queue::with_row_uid(&put, uid);
         queue.role.load(&row)?;
-        queue.idle_expiry = IdleExpiry::new(row.used_ms, row.expired);
+        queue.idle_expiry = IdleExpiry::of_row(&row);
         queue.inboxes = load_inboxes(&row, queue.binding_target().is_some())?.into();
         queue.consumers = Consumers::of_row(&row)?;
         queue.priority_turn = row.priority_turn;

@@ -15,7 +15,7 @@ impl Queue {
             idempotency.shrink();
         }
         self.idempotency.free_if(Idempotency::is_unused);
-        self.inboxes.free_if(|inboxes| inboxes.len() == 0);
+        self.inboxes.free_if(|inboxes| inboxes.len() == 0 && inboxes.epoch() == 0);
         self.schedules.free_if(|schedules| schedules.len() == 0 && schedules.dirty_rows() == 0);
         self.group_states.free_if(|states| states.is_empty() && states.dirty_rows() == 0);
         if let Some(topic) = self.topic_mut() {

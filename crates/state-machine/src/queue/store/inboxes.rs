@@ -2,6 +2,9 @@
 //! each binding that feeds it and each queue that transfers messages here.
 //!
 //! Messages up to that number are skipped, which makes a retried transfer harmless.
+//!
+//! The inbox of a deleted source is *forgotten*. A late retry from that source would then look like a first
+//! transfer, so forgetting begins a new *epoch*, and only a transfer of the current epoch opens an inbox.
 
 use std::collections::BTreeMap;
 
@@ -16,6 +19,7 @@ pub(in crate::queue) struct Inboxes {
     /// Sum of the hashes of all. A queue without inboxes adds nothing, so that older checkpoints keep their
     /// digest.
     hash_sum: u64,
+    epoch: u64,
 }
 
 shared_default!(Inboxes);
@@ -28,8 +32,8 @@ fn hash(row: &InboxRow) -> u64 {
 }
 
 impl Inboxes {
-    pub(in crate::queue) fn of_rows(rows: &[InboxRow]) -> Self {
-        let mut inboxes = Self::default();
+    pub(in crate::queue) fn of_rows(rows: &[InboxRow], epoch: u64) -> Self {
+        let mut inboxes = Self { epoch, ..Self::default() };
         rows.iter().for_each(|row| inboxes.insert(*row));
         inboxes
     }
@@ -40,6 +44,21 @@ impl Inboxes {
 
     pub(in crate::queue) fn len(&self) -> usize {
         self.by_source.len()
+    }
+
+    pub(in crate::queue) fn sources(&self) -> impl Iterator<Item = QueueUid> {
+        self.by_source.keys().copied()
+    }
+
+    pub(in crate::queue) fn epoch(&self) -> u64 {
+        self.epoch
+    }
+
+    /// Removes the inboxes of deleted sources. Begins a new epoch if there was one.
+    pub(in crate::queue) fn forget(&mut self, sources: &[QueueUid]) {
+        let count_before = self.len();
+        sources.iter().for_each(|source| self.remove(*source));
+        self.epoch = self.epoch.wrapping_add(u64::from(self.len() < count_before));
     }
 
     /// The last message taken from a source; `None`: it has no inbox.

@@ -32,6 +32,7 @@ impl Queue {
         forget: &mut usize,
         shift_ms: i64,
     ) {
+        self.end_leftovers(context, budget);
         self.consumers.end_trials(context.now_ms, budget);
         *budget = self.revise(context.now_ms, *budget);
         while *budget > 0 {

@@ -10,6 +10,7 @@
 use crate::feature_level::{ENDS_LEVEL, ENQUEUE_DUE_LEVEL};
 use crate::ids::TimestampMs;
 use crate::queue::Queue;
+use crate::rows::QueueRow;
 use crate::wall_clock::ApplyTime;
 
 /// How many times within a queue's `expires_ms` empty polls are recorded.
@@ -25,11 +26,23 @@ pub(in crate::queue) struct IdleExpiry {
     used_ms: TimestampMs,
     /// It accepts and delivers nothing any more, and is to be deleted.
     has_expired: bool,
+    /// The wall-clock time of its deletion, from which it is draining; 0 if it is not. Implies `has_expired`.
+    draining_since_ms: TimestampMs,
 }
 
 impl IdleExpiry {
-    pub(in crate::queue) fn new(used_ms: TimestampMs, has_expired: bool) -> Self {
-        Self { used_ms, has_expired }
+    pub(in crate::queue) fn of_row(row: &QueueRow) -> Self {
+        let QueueRow { used_ms, expired, draining_since_ms, .. } = *row;
+        Self { used_ms, has_expired: expired || draining_since_ms != 0, draining_since_ms }
+    }
+
+    pub(in crate::queue) fn begin_draining(&mut self, wall_ms: TimestampMs) {
+        self.has_expired = true;
+        self.draining_since_ms = wall_ms.max(1);
+    }
+
+    pub(in crate::queue) fn draining_since_ms(self) -> Option<TimestampMs> {
+        Some(self.draining_since_ms).filter(|since_ms| *since_ms != 0)
     }
 
     pub(in crate::queue) fn used_ms(self) -> TimestampMs {

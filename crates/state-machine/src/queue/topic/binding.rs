@@ -11,7 +11,7 @@
 use phalanx_canary::Canary;
 
 use crate::books::EndReason;
-use crate::command::{DeliveryOptions, NewMessage, Send, TransferMessage, TransferTimes};
+use crate::command::{DeliveryOptions, NewMessage, Send, Transfer, TransferMessage, TransferTimes};
 use crate::feature_level::TRANSACTION_TARGETS_LEVEL;
 use crate::ids::{QueueUid, Sequence};
 use crate::limits::{
@@ -156,6 +156,32 @@ impl Queue {
             return Ok(());
         }
         Err(Rejection::QueueFull(format!("messages of {SOURCES_MAX} others come here, as many as may")))
+    }
+
+    /// Rejects a transfer that would open an inbox, although its source may have been forgotten here.
+    ///
+    /// # Errors
+    /// `VersionMismatch` with the current epoch.
+    pub(crate) fn check_inbox_epoch(&self, transfer: &Transfer) -> Result<(), Rejection> {
+        let opens_inbox = transfer.from_queue && self.inboxes.taken_through(transfer.source).is_none();
+        if opens_inbox && transfer.inbox_epoch != self.inboxes.epoch() {
+            return Err(Rejection::VersionMismatch { actual: self.inboxes.epoch() });
+        }
+        Ok(())
+    }
+
+    /// The queues and bindings that have an inbox here, in ascending order.
+    pub(crate) fn sources(&self) -> impl Iterator<Item = QueueUid> {
+        self.inboxes.sources()
+    }
+
+    pub(crate) fn source_count(&self) -> usize {
+        self.inboxes.len()
+    }
+
+    /// Removes the inboxes of deleted sources.
+    pub(crate) fn forget_sources(&mut self, sources: &[QueueUid]) {
+        self.inboxes.forget(sources);
     }
 
     /// Rejects the messages of a binding from now on.

@@ -258,7 +258,7 @@ impl Topic {
 impl Queue {
     /// Whether only its log is left, which takes no messages.
     pub(crate) fn is_deleted_topic(&self) -> bool {
-        self.settings().topic_deleted
+        self.settings().topic_deleted || self.is_draining()
     }
 
     /// Adds a subscription, or changes its conditions; `cursor` if it takes every message.

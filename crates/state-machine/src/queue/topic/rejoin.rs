@@ -2,6 +2,7 @@
 
 use super::subscription::ReplayRange;
 use crate::ids::Sequence;
+use crate::invariants::ensure;
 use crate::queue::Queue;
 
 impl Queue {
@@ -17,6 +18,10 @@ impl Queue {
         topic
             .add_subscription(self.uid(), &source, self.cursor())
             .map_err(|rejection| rejection.to_string())?;
+        if self.is_draining() {
+            ensure(self.cursor().is_none(), "it is draining, and takes every message")?;
+            self.stop_matching(topic);
+        }
         let uid = self.uid();
         let end = topic.messages.next_sequence();
         let replaying = self.subscription().and_then(|subscription| subscription.replaying);

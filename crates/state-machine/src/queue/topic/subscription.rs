@@ -380,6 +380,17 @@ impl Queue {
         }
     }
 
+    /// Keeps the backlog, but takes no message that is published from now on.
+    pub(in crate::queue) fn stop_matching(&mut self, topic: &mut Self) {
+        if self.cursor().is_some() {
+            self.replace_cursor_with_matches(topic);
+        }
+        if let Some(topic) = topic.topic_mut() {
+            topic.index.remove(self.uid());
+            topic.copies.subscriptions.remove(&self.uid());
+        }
+    }
+
     /// Gives up all messages that wait in the topic.
     pub(in crate::queue) fn skip_waiting(&mut self, topic: &mut Self) {
         let uid = self.uid();

@@ -374,6 +374,7 @@ impl World {
             messages,
             from_queue: false,
             refusal_is_final: false,
+            inbox_epoch: 0,
         })
     }
 

@@ -2,13 +2,14 @@
 
 use phalanx_state_machine::catalog::QueueEntry;
 use phalanx_state_machine::command::{
-    Attach, Backoff, Batch, BeginRestore, CheckDigest, ChunkMatches, CommandKind, ConsumerProgress,
-    CreateQueue, DeleteAccess, DeleteMessages, DeleteQueue, DeliveryOptions, DependOn, Detach, DropQueue,
-    DropSchedule, Growth, Inbox, Mark, MoveMessages, NameRestored, NewMessage, Overflow, ParkUndeliverable,
-    PauseSchedule, PlanSchedule, Purge, PutQueue, PutSchedule, QueueKind, QueueSettings, Receive, Redrive,
-    Replay, Restore, RestoreNext, RestoredRow, RevokeAccessKeys, Seek, Send, SetWindow, Settle, SettleAction,
-    SettleItem, Source, TermStart, Tick, TokenRange, TopicPosition, TopicPositionKind, Transaction, Transfer,
-    TransferMessage, TransferTimes, Transferred, UpdateQueue,
+    Attach, Backoff, Batch, BeginRestore, CheckDigest, ChunkMatches, CommandKind, ConfirmQueue,
+    ConsumerProgress, CreateQueue, DeleteAccess, DeleteMessages, DeleteQueue, DeliveryOptions, DependOn,
+    Detach, DropQueue, DropSchedule, ForgetSources, Growth, Inbox, Mark, MoveMessages, NameRestored,
+    NewMessage, Overflow, ParkUndeliverable, PauseSchedule, PlanSchedule, Purge, PutQueue, PutSchedule,
+    QueueKind, QueueSettings, Receive, Redrive, Replay, Restore, RestoreNext, RestoredRow, RevokeAccessKeys,
+    Seek, Send, SetWindow, Settle, SettleAction, SettleItem, Source, TermStart, Tick, TokenRange,
+    TopicPosition, TopicPositionKind, Transaction, Transfer, TransferMessage, TransferTimes, Transferred,
+    UpdateQueue,
 };
 use phalanx_state_machine::ids::Id128;
 
@@ -140,6 +141,8 @@ fn name(kind: &CommandKind) -> &'static str {
         CommandKind::TrimTopic(_) => "trim-topic",
         CommandKind::OpenInbox(_) => "open-inbox",
         CommandKind::CloseInbox(_) => "close-inbox",
+        CommandKind::ForgetSources(_) => "forget-sources",
+        CommandKind::ConfirmDraining(_) => "confirm-draining",
         CommandKind::CheckDigest(_) => "check-digest",
         CommandKind::Bootstrap(_) => "bootstrap",
         CommandKind::CreateQueue(create) if !create.target.is_empty() => "create-binding",
@@ -182,7 +185,7 @@ fn name(kind: &CommandKind) -> &'static str {
 }
 
 /// Number of samples: one for each kind of command, and further ones for fields that were added later.
-const KINDS: usize = 108;
+const KINDS: usize = 110;
 
 fn samples() -> Vec<CommandKind> {
     let mut all = shard_samples();
@@ -577,6 +580,8 @@ fn binding_samples() -> Vec<CommandKind> {
         CommandKind::Transferred(Transferred { uid: 5, through: 70, target: 0 }),
         CommandKind::OpenInbox(inbox),
         CommandKind::CloseInbox(inbox),
+        CommandKind::ForgetSources(ForgetSources { uid: 11, sources: vec![3, 5] }),
+        CommandKind::ConfirmDraining(ConfirmQueue { uid: 3, version: 4, dropped: false }),
     ]
 }
 

@@ -74,6 +74,7 @@ fn golden_checkpoint_with_a_message_that_was_moved_to_a_subscription() {
             messages: vec![moved],
             from_queue: true,
             refusal_is_final: false,
+            inbox_epoch: 0,
         }),
     ]);
     assert_eq!(driver.machine.queue_info(2).unwrap().ready_count, 1);

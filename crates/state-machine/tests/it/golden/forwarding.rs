@@ -1,15 +1,18 @@
 //! What `forward_to`, `requires_group` and `expires_counts_sends` added to commands and rows.
 
-use phalanx_state_machine::catalog::{Arrival, QueueEntry};
+use phalanx_state_machine::catalog::{Arrival, Draining, QueueEntry};
 use phalanx_state_machine::command::{
     DropQueue, MoveMessages, ParkUndeliverable, QueueSettings, Transaction, Transfer,
 };
 use phalanx_state_machine::reply::LeaveReason;
-use phalanx_state_machine::rows::{InboxRow, OutboxRow};
+use phalanx_state_machine::rows::{InboxRow, OutboxRow, QueueRow};
 
 use super::check;
 
-pub const NAMES: [&str; 17] = [
+pub const NAMES: [&str; 20] = [
+    "entry-draining",
+    "row-queue-draining",
+    "transfer-inbox-epoch",
     "entry-with-arrivals",
     "park-is-full",
     "transfer-final-refusal",
@@ -47,6 +50,9 @@ fn golden_forwarding() {
     check("row-inbox-refused", &InboxRow { source: 3, through: 5, refused: 6 });
     let arrivals = vec![Arrival { target: 3, shard: 2, through: 5 }];
     check("entry-with-arrivals", &QueueEntry { arrivals, ..QueueEntry::default() });
+    check("entry-draining", &QueueEntry { draining: Draining::Discards.into(), ..QueueEntry::default() });
+    check("row-queue-draining", &QueueRow { draining_since_ms: 7, inbox_epoch: 3, ..QueueRow::default() });
+    check("transfer-inbox-epoch", &Transfer { inbox_epoch: 3, ..Transfer::default() });
     let staged = vec![MoveMessages { uid: 3, target: 7, sequences: vec![1, 2] }];
     check("transaction-staged", &Transaction { uid: 7, staged, ..Transaction::default() });
     for reason in

@@ -37,6 +37,7 @@ impl World {
             messages: messages.collect(),
             from_queue: false,
             refusal_is_final: false,
+            inbox_epoch: 0,
         };
         for _ in 0..2 {
             self.apply(CommandKind::Transfer(transfer.clone())).unwrap();

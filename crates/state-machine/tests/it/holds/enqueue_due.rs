@@ -101,6 +101,7 @@ fn a_transaction_schedules_on_its_own_shard_and_on_another() {
                 messages,
                 from_queue: true,
                 refusal_is_final: false,
+                inbox_epoch: 0,
             }))
             .unwrap();
         world.send(&["g"]);

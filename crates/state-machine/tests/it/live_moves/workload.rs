@@ -3,8 +3,8 @@
 
 use bytes::Bytes;
 use phalanx_state_machine::command::{
-    Attach, CommandKind, DeliveryOptions, DropQueue, Inbox, NewMessage, Purge, PutQueue, QueueKind,
-    QueueSettings, Receive, Send, Settle, SettleAction, SettleItem, Source, TermStart, TokenRange,
+    Attach, CommandKind, DeliveryOptions, DropQueue, ForgetSources, Inbox, NewMessage, Purge, PutQueue,
+    QueueKind, QueueSettings, Receive, Send, Settle, SettleAction, SettleItem, Source, TermStart, TokenRange,
     Transaction, Transfer, TransferMessage,
 };
 use phalanx_state_machine::machine::MachineKind;
@@ -133,12 +133,16 @@ impl Workload {
             36 => CommandKind::Purge(Purge::all(uid)),
             37 => CommandKind::DropQueue(DropQueue {
                 uid: self.next_uid - self.random.below(2),
-                inboxes_digest: None,
+                inboxes_digest: self.random.chance(70).then_some(0),
             }),
+            38 if self.random.chance(50) => {
+                CommandKind::ForgetSources(ForgetSources { uid: QUEUE, sources: vec![OTHER_QUEUE] })
+            }
             38 => CommandKind::CloseInbox(Inbox { uid: QUEUE, binding: 10 }),
             _ => {
                 self.next_uid += 1;
-                subscribe(self.next_uid, TOPIC, 0)
+                // No inbox is opened for such a binding, so it drains for as long as the test runs.
+                subscribe(self.next_uid, TOPIC, *self.random.pick(&[0, OTHER_QUEUE]))
             }
         }
     }
@@ -206,6 +210,7 @@ impl Workload {
             messages: vec![message],
             from_queue: source != binding,
             refusal_is_final: false,
+            inbox_epoch: 0,
         })
     }
 }

@@ -159,6 +159,7 @@ impl Coverage {
             | Reply::Position { .. }
             | Reply::Restoring { .. }
             | Reply::RecordVersion { .. }
+            | Reply::Draining
             | Reply::Queue(_) => {}
         }
     }

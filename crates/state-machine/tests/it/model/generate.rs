@@ -388,7 +388,14 @@ fn transfer(rng: &mut Rng, queue: &Queue, target: u64) -> Transfer {
         TransferMessage { sequence, payload, group, ..TransferMessage::default() }
     };
     let messages = queue.outbox_for(target).into_iter().take(count).map(letter).collect();
-    Transfer { uid: target, source: queue.uid, messages, from_queue: true, refusal_is_final: false }
+    Transfer {
+        uid: target,
+        source: queue.uid,
+        messages,
+        from_queue: true,
+        refusal_is_final: false,
+        inbox_epoch: 0,
+    }
 }
 
 /// About 60 messages sent, received and settled, about 60 sends of one producer, about 250 deduplication ids.

@@ -42,7 +42,14 @@ fn numbered(n: u64) -> NewMessage {
 fn moved(uid: u64, n: u64) -> CommandKind {
     let NewMessage { payload, group, .. } = numbered(n);
     let messages = vec![TransferMessage { sequence: n, payload, group, ..TransferMessage::default() }];
-    CommandKind::Transfer(Transfer { uid, source: 99, messages, from_queue: true, refusal_is_final: false })
+    CommandKind::Transfer(Transfer {
+        uid,
+        source: 99,
+        messages,
+        from_queue: true,
+        refusal_is_final: false,
+        inbox_epoch: 0,
+    })
 }
 
 impl Shard {
