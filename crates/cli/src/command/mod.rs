@@ -8,6 +8,7 @@ pub mod console;
 pub mod consume;
 pub mod context;
 pub mod demo;
+mod departures;
 pub mod dev;
 pub mod export;
 pub mod import;

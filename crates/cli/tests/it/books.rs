@@ -38,3 +38,26 @@ async fn discards_are_a_warning_when_the_queue_is_empty_and_outlive_it() {
     shell.run("books nothing").fails(1, &["nothing"]);
     cluster.stop().await.expect("a clean end");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_deletion_names_the_dead_letters_that_wait_for_a_full_target() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (mut cluster, shell) = start(dir.path(), 1).await;
+    shell.run("queue create failed --length-max 1").ok();
+    shell.run("send failed old").ok();
+    let reject = |body: &str| {
+        shell.run("queue create orders --dead-letter failed").ok();
+        shell.run(&format!("send orders {body}")).ok();
+        shell.run("receive orders --reject").ok();
+    };
+    reject("unwanted");
+    let deleted = shell.json("queue delete orders --yes");
+    assert_eq!((&deleted["deleted"], &deleted["leaving"]), (&json!("orders"), &json!(1)));
+    shell.run(&format!("queue delete {} --yes", deleted["draining"][0].as_str().expect("a name"))).ok();
+    reject("wanted");
+    assert!(shell.run("queue delete orders --yes").ok().contains("1 message still leaving for a target"));
+    for body in ["old", "wanted"] {
+        assert_eq!(shell.run("receive failed --wait 30s -o raw").ok().trim(), body);
+    }
+    cluster.stop().await.expect("a clean end");
+}

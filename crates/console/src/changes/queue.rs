@@ -52,6 +52,7 @@ pub async fn ask_delete(request: &PageRequest) -> PageResult<Confirmation> {
         p {
             (name(queue)) " is deleted for good, with its messages, settings and schedules."
             @if consumers > 0 { " It has " (counted(consumers, "consumer")) ", which will get an error." }
+            @if info.leaving > 0 { " Those on their way to another queue will still arrive." }
         }
         (losses(request, &info))
     };
@@ -60,7 +61,7 @@ pub async fn ask_delete(request: &PageRequest) -> PageResult<Confirmation> {
         title: format!("Delete {queue}"),
         content,
         command,
-        button: format!("Delete it with {}", messages(message_count(&info))),
+        button: format!("Delete it with {}", messages(message_count(&info) - info.leaving)),
         is_destructive: true,
         missing,
         back: request.link_to("queue", queue),

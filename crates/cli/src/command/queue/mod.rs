@@ -25,7 +25,7 @@ use serde::Serialize;
 
 use crate::annotations::{self, DeclaredAnnotations};
 use crate::args::{CommonArgs, OutputFormat, QueueCommand};
-use crate::command::{connect, object};
+use crate::command::{connect, departures, object};
 use crate::gateway_data::{OwnerJson, check_not_internal, check_not_part};
 use crate::settings::{self, SettingsJson};
 use crate::terminal::messages::print;
@@ -175,8 +175,10 @@ async fn delete(client: &Client, name: &str, yes: bool, force: bool, output: Out
     check_not_internal("queue", name, force)?;
     check_not_part(&admin, &Stored::Queue(name.to_owned()), force, yes).await?;
     confirm(yes, &format!("Delete queue {name} with all its messages?"))?;
+    let names = departures::names_of_queue(&admin, name).await;
     admin.delete_queue(name).await?;
-    show(output, &serde_json::json!({ "deleted": name }), || format!("queue {name} is deleted"))
+    let result = (serde_json::json!({ "deleted": name }), format!("queue {name} is deleted"));
+    departures::show_deleted(&admin, &names, result, output).await
 }
 
 fn unknown_purge(error: Error) -> Failure {

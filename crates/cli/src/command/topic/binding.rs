@@ -7,7 +7,7 @@ use super::partitioned::PartitionedTopic;
 use crate::annotations::{self, DeclaredAnnotations};
 use crate::args::{BindingCommand, CommonArgs, ConditionArgs, OutputFormat};
 use crate::command::queue::confirm;
-use crate::command::{connect, object, with_hint_if_missing};
+use crate::command::{connect, departures, object, with_hint_if_missing};
 use crate::terminal::messages::print;
 use crate::terminal::output::{Failure, Outcome, duration, millis, pairs, show, table, thousands};
 
@@ -116,9 +116,9 @@ async fn run_in_topic(client: &Client, command: BindingCommand, common: &CommonA
         BindingCommand::Delete { topic, name, yes } => {
             confirm(yes, &format!("Delete binding {name} of topic {topic} with all that waits in it?"))?;
             admin.delete_binding(&topic, &name).await?;
-            show(common.output, &serde_json::json!({ "deleted": name, "topic": topic }), || {
-                format!("binding {name} of topic {topic} is deleted")
-            })
+            let document = serde_json::json!({ "deleted": name, "topic": topic });
+            let result = (document, format!("binding {name} of topic {topic} is deleted"));
+            departures::show_deleted(&admin, &[format!("{topic}/{name}")], result, common.output).await
         }
     }
 }

@@ -19,7 +19,7 @@ use serde::Serialize;
 use crate::annotations::{self, DeclaredAnnotations};
 use crate::args::{CommonArgs, OutputFormat, TopicCommand};
 use crate::command::queue::confirm;
-use crate::command::{connect, object, with_create_hint};
+use crate::command::{connect, departures, object, with_create_hint};
 use crate::gateway_data::{OwnerJson, check_not_internal, check_not_part};
 use crate::resources::DELETED_PREFIX;
 use crate::settings::SettingsJson;
@@ -112,10 +112,10 @@ pub async fn topic(command: TopicCommand, common: &CommonArgs) -> Outcome {
                 return Err(Failure::new(why));
             }
             check_not_part(&admin, &Stored::Topic(name.clone()), force, yes).await?;
+            let names = departures::names_of_topic(&admin, &name).await;
             delete(&client, &name, yes, force).await?;
-            show(common.output, &serde_json::json!({ "deleted": name }), || {
-                format!("topic {name} is deleted")
-            })
+            let result = (serde_json::json!({ "deleted": name }), format!("topic {name} is deleted"));
+            departures::show_deleted(&admin, &names, result, common.output).await
         }
     }
 }

@@ -11,7 +11,7 @@ use super::partitioned::PartitionedTopic;
 use crate::annotations::DeclaredAnnotations;
 use crate::args::{CommonArgs, OutputFormat, StandaloneArgs, SubscriptionCommand};
 use crate::command::queue::confirm;
-use crate::command::{connect, object, with_create_hint};
+use crate::command::{connect, departures, object, with_create_hint};
 use crate::gateway_data::check_not_part;
 use crate::settings::SettingsJson;
 use crate::terminal::messages::print;
@@ -170,9 +170,9 @@ async fn run_in_topic(client: &Client, command: SubscriptionCommand, common: &Co
             check_not_part(&admin, &Stored::Subscription(format!("{topic}/{name}")), force, true).await?;
             confirm(yes, &format!("Delete {} with all that waits for it?", title(&topic, &name)))?;
             admin.delete_subscription(&topic, &name).await?;
-            show(common.output, &serde_json::json!({ "deleted": name, "topic": topic }), || {
-                format!("{} is deleted", title(&topic, &name))
-            })
+            let document = serde_json::json!({ "deleted": name, "topic": topic });
+            let result = (document, format!("{} is deleted", title(&topic, &name)));
+            departures::show_deleted(&admin, &[format!("{topic}/{name}")], result, common.output).await
         }
     }
 }
