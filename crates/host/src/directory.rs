@@ -123,6 +123,17 @@ impl Directory for NodeDirectory {
         is_allowed
     }
 
+    fn record_temporary(
+        &self,
+        caller: &Caller,
+        action: AccessAction,
+        resource: Resource<'_>,
+        operation: &'static str,
+    ) {
+        let (action, target) = to_action_and_target(action, resource);
+        self.access.record_temporary(name_and_address(caller), action, &target, operation);
+    }
+
     fn record_change(
         &self,
         caller: &Caller,

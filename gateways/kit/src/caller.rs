@@ -121,6 +121,15 @@ pub trait Directory: Send + Sync + 'static {
     ) -> bool {
         self.allows(caller.name.as_deref().unwrap_or_default(), action, resource, Some(operation))
     }
+    /// Tells the audit log of an allowed operation on a temporary object. Equal ones share a line.
+    fn record_temporary(
+        &self,
+        _caller: &Caller,
+        _action: AccessAction,
+        _resource: Resource<'_>,
+        _operation: &'static str,
+    ) {
+    }
     /// Tells the audit log what an operation has changed, where no call shows it. `detail` has no secret.
     fn record_change(
         &self,

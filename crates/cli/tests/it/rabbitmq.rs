@@ -307,3 +307,45 @@ async fn searches_books_test_messages_and_ends_of_leases_keep_to_the_access_rule
     ann("queue end-lease pay --all").ok();
     gateway.cluster.stop().await.expect("it stops");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn temporary_queues_and_their_bindings_add_no_lines_to_the_audit_log_after_the_first() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut gateway = Gateway::start(dir.path(), "").await;
+    let lines = || -> Vec<Value> {
+        let text = std::fs::read_to_string(dir.path().join("audit.log")).expect("an audit log");
+        text.lines().map(|line| serde_json::from_str(line).expect("JSON")).collect()
+    };
+    let use_queue = |name: &str, is_temporary: bool| {
+        let script = format!(
+            r#"201 PUT queues/%2F/{name} {{"durable":true,"auto_delete":{is_temporary}}}
+            201 POST bindings/%2F/e/amq.direct/q/{name} {{"routing_key":"{name}"}}
+            204 DELETE queues/%2F/{name}"#
+        );
+        gateway.expect(AS_ROOT, &script);
+        let option = if is_temporary { "--expires 1m" } else { "--expires 2h" };
+        for line in [
+            format!("queue create {name} {option}"),
+            format!("binding create news {name} --to {name}"),
+            format!("binding delete news {name} --yes"),
+            format!("queue delete {name} --yes"),
+            format!("subscription create news {name} {option}"),
+            format!("subscription delete news {name} --yes"),
+        ] {
+            gateway.run(AS_ROOT, &line, "").ok();
+        }
+    };
+    gateway.run(AS_ROOT, "topic create news", "").ok();
+    use_queue("first", true);
+    let after_first = lines();
+    let is_change = |line: &&Value| line["action"] == "change" && line["object"] != "news";
+    assert_eq!(after_first.iter().find(is_change), None);
+    assert!(after_first.iter().any(|line| line["action"] == "amqp/bind" && line["queue"] == "first"));
+    (0..3).for_each(|number| use_queue(&format!("later-{number}"), true));
+    assert_eq!(lines()[after_first.len()..], [] as [Value; 0]);
+    use_queue("lasting", false);
+    let lasting = lines().split_off(after_first.len());
+    assert_eq!(lasting.iter().filter(is_change).count(), 6, "{lasting:#?}");
+    assert!(lasting.iter().any(|line| line["action"] == "amqp/bind" && line["queue"] == "lasting"));
+    gateway.cluster.stop().await.expect("it stops");
+}

@@ -7,6 +7,7 @@ use std::any::Any;
 
 use phalanx_proto::v1;
 use phalanx_state_machine::command::{Annotations, QueueKind, UpdateQueue};
+use phalanx_state_machine::limits::DRAINING_PREFIX;
 
 use super::{audit_diff, known_levels, settings_diff};
 use crate::auth::audit::recent::{AuditEntry, EntryKind};
@@ -47,7 +48,7 @@ pub(super) fn describe(state: &NodeState, asked: &dyn Any, mut entry: AuditEntry
     describe_differences(state, asked, &mut entry);
     // Programs create and delete reply queues and ephemeral subscriptions as part of their work.
     let own_name = entry.name.strip_prefix(&entry.topic).map_or("", |rest| rest.trim_start_matches('/'));
-    if entry.is_about_queue && own_name.starts_with('~') {
+    if entry.is_about_queue && own_name.starts_with('~') && !own_name.starts_with(DRAINING_PREFIX) {
         entry.kind = EntryKind::Routine;
     }
     Some(entry)

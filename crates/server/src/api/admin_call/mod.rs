@@ -7,6 +7,7 @@
 mod at_leader;
 mod audit_detail;
 mod audit_diff;
+mod audit_routine;
 mod change;
 mod known_settings;
 mod new_topic;
@@ -115,9 +116,9 @@ impl AdminApi {
         rule: &'static Rule,
         target_of: fn(&Q) -> RequestTarget<'_>,
     ) -> Result<AdminCall<'_, Q>, Status> {
-        let caller = Caller::from_request(self.listener, &request)?;
+        let mut caller = Caller::from_request(self.listener, &request)?;
         let request = request.into_inner();
-        let namespace = self.admit_any(&caller, &request, rule, target_of(&request))?;
+        let namespace = self.admit_any(&mut caller, &request, rule, target_of(&request))?;
         let deadline = Instant::now() + caller.unary_deadline();
         Ok(AdminCall { state: &self.state, caller, request, namespace, deadline, rule })
     }
@@ -125,7 +126,7 @@ impl AdminApi {
     /// The part of [`Self::admit`] that is compiled once for all RPCs. Returns the namespace.
     fn admit_any(
         &self,
-        caller: &Caller,
+        caller: &mut Caller,
         request: &dyn Any,
         rule: &'static Rule,
         asked: RequestTarget<'_>,
@@ -160,6 +161,7 @@ impl AdminApi {
                 (namespace, Target::Queue { namespace, name })
             }
         };
+        caller.audit.routine = audit_routine::classify(&self.state, (caller, rule), request, &target);
         self.state.admit(caller, rule, &target)?;
         let describe = |entry| audit_detail::describe(&self.state, request, entry);
         self.state.access.audit.begin_entry((caller, rule), &target, describe);

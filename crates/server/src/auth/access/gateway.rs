@@ -13,6 +13,7 @@ use tokio_util::sync::CancellationToken;
 use super::AccessControl;
 use super::issuer::TokenFailure;
 use super::revocation::Credential;
+use crate::auth::audit::Routine;
 use crate::auth::audit::{AuditContext, LoginOrigin};
 use crate::auth::authorize::{Action, Principal, Rule, Target, VOUCHED_PREFIX};
 use crate::auth::caller::Caller;
@@ -148,9 +149,26 @@ impl GatewayAccess {
         operation: &'static str,
         is_allowed: bool,
     ) {
-        let caller = audited_caller(name, address);
+        let mut caller = audited_caller(name, address);
+        caller.audit.routine = (action == Action::Subscribe).then_some(Routine::Repeated);
         let rule = Rule { path: operation, action, target: target.kind() };
         self.0.audit.record_operation(&caller, &rule, target, is_allowed);
+    }
+
+    /// Records an allowed operation on a temporary object.
+    pub fn record_temporary(
+        &self,
+        (name, address): (&str, Option<SocketAddr>),
+        action: Action,
+        target: &Target<'_>,
+        operation: &'static str,
+    ) {
+        let mut caller = audited_caller(name, address);
+        if let Target::Queue { name, .. } = *target {
+            caller.audit.routine = Some(Routine::Temporary(name.to_owned()));
+        }
+        let rule = Rule { path: operation, action, target: target.kind() };
+        self.0.audit.record_operation(&caller, &rule, target, true);
     }
 
     /// Records what an operation has changed. `detail` must have no secret.

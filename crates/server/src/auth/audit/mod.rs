@@ -8,6 +8,7 @@ mod gateway_change;
 mod logins;
 mod pending;
 pub mod recent;
+mod routine;
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -27,8 +28,9 @@ use failed_logins::FailedLogins;
 pub use failed_logins::LoginOrigin;
 use logins::RecordedLogins;
 pub use pending::AuditContext;
-pub(crate) use pending::PendingEntry;
+pub(crate) use pending::{PendingEntry, Routine};
 use recent::{AuditEntry, EntryKind, RecentEntries, truncate};
+use routine::RoutineCalls;
 
 /// The `tracing` target of audit events.
 pub const TARGET: &str = "phalanx_audit";
@@ -52,6 +54,7 @@ pub struct Audit {
     refusals: Mutex<Refusals>,
     failed_logins: Mutex<FailedLogins>,
     logins: Mutex<RecordedLogins>,
+    routine: Mutex<RoutineCalls>,
     recent: Mutex<RecentEntries>,
     options: OnceLock<AuditOptions>,
 }
@@ -87,7 +90,11 @@ impl Audit {
         if caller.is_forwarded || is_allowed && !self.is_recorded(caller, rule, target) {
             return;
         }
-        let silent = if is_allowed { Some(0) } else { self.count_refusal() };
+        let silent = if is_allowed {
+            self.count_allowed(caller, rule, names_of(target))
+        } else {
+            self.count_refusal()
+        };
         let Some(silent) = silent else { return };
         // Nothing has checked these names yet.
         let (namespace, queue) = names_of(target);
@@ -212,11 +219,14 @@ impl Audit {
         namespace: &str,
         (kind, key): (&str, &str),
     ) {
-        if !caller.is_forwarded {
+        if !caller.is_forwarded
+            && let Some(silent) = self.count_allowed(caller, rule, (namespace, kind))
+        {
             let who = caller.principal.name();
             let action = rule.path;
             let address = caller.audit.address.map(tracing::field::display);
-            tracing::info!(target: TARGET, who, action, namespace, kind, key, outcome = "allowed", address);
+            let outcome = "allowed";
+            tracing::info!(target: TARGET, who, action, namespace, kind, key, outcome, silent, address);
         }
     }
 
@@ -260,8 +270,13 @@ impl Audit {
         let (namespace, name) = names_of(target);
         let is_read = rule.action == Action::Browse;
         let method = rule.path.strip_prefix('/').and_then(|path| path.split_once('/'));
+        let is_temporary = matches!(caller.audit.routine, Some(Routine::Temporary(_)));
         AuditEntry {
-            kind: if is_read || is_gateway(caller) { EntryKind::Routine } else { EntryKind::Change },
+            kind: if is_read || is_temporary || is_gateway(caller) {
+                EntryKind::Routine
+            } else {
+                EntryKind::Change
+            },
             subject: if self.has_names() { caller.principal.name().to_owned() } else { String::new() },
             address: caller.audit.address,
             call: method.map_or(rule.path, |(_, method)| method),
@@ -283,6 +298,26 @@ impl Audit {
         // Clients retry failed calls, so equal entries are merged.
         entry.is_repeatable |= entry.outcome != OK;
         self.recent.lock().push(entry, options.clock.wall_ms());
+    }
+
+    /// Counts an allowed call. If it is to be recorded, returns the number of routine ones that were
+    /// suppressed before it.
+    fn count_allowed(&self, caller: &Caller, rule: &Rule, (namespace, name): (&str, &str)) -> Option<u64> {
+        let lasting_name = match caller.audit.routine.as_ref() {
+            None => return Some(0),
+            // Each temporary queue has another name. The topic of a subscription does matter.
+            Some(Routine::Temporary(own)) if own == name => {
+                name.rsplit_once('/').map_or("", |(topic, _)| topic)
+            }
+            Some(_) => name,
+        };
+        let host = caller.audit.address.map(|address| address.ip());
+        self.routine.lock().count((caller.principal.name(), host, rule.path, namespace, lasting_name))
+    }
+
+    /// Whether a call is a gateway's own, which is not known without access rules.
+    pub(crate) fn may_be_gateway(&self, caller: &Caller) -> bool {
+        !self.has_names() || is_gateway(caller)
     }
 
     /// Counts a denied call. If it is to be recorded, returns the number of earlier ones that were

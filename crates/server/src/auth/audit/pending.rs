@@ -20,12 +20,23 @@ pub struct AuditContext {
     pub(crate) address: Option<SocketAddr>,
     /// The call's pending entry. `None` if only a denial of the call is recorded.
     pub(super) slot: Option<EntrySlot>,
+    /// Set if programs make such calls all the time.
+    pub(crate) routine: Option<Routine>,
+}
+
+/// Why an allowed call needs no line of its own, if an equal one has had a line recently.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum Routine {
+    /// It is about the temporary queue, topic, subscription or binding that has this full name.
+    Temporary(String),
+    /// It is a gateway's change of its own records, or attaches a subscriber.
+    Repeated,
 }
 
 impl AuditContext {
     /// The context of a call that is recorded only if it is denied.
     pub(crate) fn for_refusals(address: Option<SocketAddr>) -> Self {
-        Self { address, slot: None }
+        Self { address, ..Self::default() }
     }
 
     /// Whether the call has an entry that waits for its outcome.
@@ -45,7 +56,7 @@ impl PendingEntry {
     /// Begins a call from `address`.
     pub(crate) fn begin(audit: &Arc<Audit>, address: Option<SocketAddr>) -> (Self, AuditContext) {
         let slot = EntrySlot::default();
-        let context = AuditContext { address, slot: Some(Arc::clone(&slot)) };
+        let context = AuditContext { address, slot: Some(Arc::clone(&slot)), routine: None };
         // This outcome stays if the client disconnects before the response.
         let outcome = Reason::OutcomeUnknown.name_and_code().0;
         (Self { audit: Arc::clone(audit), slot, outcome }, context)

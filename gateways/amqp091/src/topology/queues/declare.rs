@@ -49,7 +49,7 @@ impl Queues<'_> {
         }
         let object = host.queue(name);
         if !self.session.may_redeclare(name) {
-            self.session.authorize(AccessAction::Manage, object, DECLARE)?;
+            self.session.authorize_configure(object, DECLARE, wanted.is_temporary())?;
         }
         wanted.check_valid(object)?;
         let began_at = Instant::now();
@@ -251,7 +251,7 @@ impl Queues<'_> {
     /// A dead-letter exchange takes messages out of the queue, and publishes them.
     fn authorize_creation(self, name: &str, declared: &DeclaredQueue) -> Result<()> {
         let host = &self.session.host;
-        self.session.authorize(AccessAction::Manage, host.queue(name), DECLARE)?;
+        self.session.authorize_configure(host.queue(name), DECLARE, declared.is_temporary())?;
         let Some(exchange) = declared.own_dead_letter_exchange() else { return Ok(()) };
         self.session.authorize(AccessAction::Receive, host.queue(name), DECLARE)?;
         let grant = self.session.authorize_exchange(exchange, DECLARE)?;

@@ -153,6 +153,11 @@ impl DeclaredQueue {
         )
     }
 
+    /// Whether it ends with its connection or with its last consumer.
+    pub(in crate::topology) fn is_temporary(&self) -> bool {
+        self.auto_delete || self.connection.is_some()
+    }
+
     /// Replaces those of the settings that policies can change.
     pub(in crate::topology) fn with_limits(&self, name: &str, settings: QueueSettings) -> QueueSettings {
         let dead_letter = self.dead_letter_exchange().map(|_| transit_queue(transit_index(name)));

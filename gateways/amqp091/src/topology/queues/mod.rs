@@ -130,6 +130,15 @@ impl<'a> Queues<'a> {
         Ok(self.session.host.queues.cached(name).await?.is_some())
     }
 
+    /// Whether the audit log treats an operation on this queue as one on a temporary queue.
+    pub(super) async fn is_audited_as_temporary(self, name: &str) -> bool {
+        if !self.session.is_audited() {
+            return false;
+        }
+        let info = self.session.host.queues.info(name).await.ok().flatten();
+        info.and_then(|info| DeclaredQueue::of(&info.queue)).is_some_and(|declared| declared.is_temporary())
+    }
+
     /// The queues that the caller may see, by name.
     pub(crate) async fn list(self) -> Result<Vec<Queue>> {
         let mut queues = self.session.client().admin().list_queues().await?;
@@ -140,7 +149,11 @@ impl<'a> Queues<'a> {
     /// Deletes a queue with its bindings, if it exists. Returns how many messages waited in it.
     pub(crate) async fn delete(self, name: &str, if_unused: bool, if_empty: bool) -> Result<u32> {
         let object = self.session.host.queue(name);
-        self.session.authorize(AccessAction::Manage, object, "amqp/queue.delete")?;
+        self.session.authorize_configure(
+            object,
+            "amqp/queue.delete",
+            self.is_audited_as_temporary(name).await,
+        )?;
         let Some(mut info) = self.find_usable(name).await? else { return Ok(0) };
         // For the client, these dead letters have left already.
         if info.leaving > 0 {

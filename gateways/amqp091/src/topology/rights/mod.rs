@@ -143,6 +143,46 @@ impl Session {
         Err(self.refusal(action, object))
     }
 
+    /// Checks the permission to configure an object. The audit log merges the lines of temporary ones.
+    pub(super) fn authorize_configure(
+        &self,
+        object: ObjectName<'_>,
+        operation: &'static str,
+        is_temporary: bool,
+    ) -> Result<()> {
+        let grant = self.grant_for(AccessAction::Manage, object.name);
+        if grant == Grant::Rules && self.is_imported {
+            return self.authorize(AccessAction::Manage, object, operation).map(drop);
+        }
+        self.authorize_configure_by(grant, object, operation, is_temporary)
+    }
+
+    /// Like [`Self::authorize_configure`], with the grant of an earlier check.
+    pub(super) fn authorize_configure_by(
+        &self,
+        grant: Grant,
+        object: ObjectName<'_>,
+        operation: &'static str,
+        is_temporary: bool,
+    ) -> Result<()> {
+        let callers = &self.host.callers;
+        let caller = self.caller_for(grant);
+        let resource = self.resource(object.name);
+        if is_temporary
+            && self.is_audited()
+            && callers.allows_literally(caller, AccessAction::Manage, resource, None)
+        {
+            callers.directory().record_temporary(caller, AccessAction::Manage, resource, operation);
+            return Ok(());
+        }
+        self.authorize_by(grant, AccessAction::Manage, object, operation)
+    }
+
+    /// Whether operations get lines in the audit log. Without a name they do not.
+    pub(super) fn is_audited(&self) -> bool {
+        self.caller.name.is_some()
+    }
+
     /// Checks a permission on everything in the virtual host, which a policy needs. With a password from
     /// RabbitMQ that takes any permission, and a tag that the management API has checked.
     pub(super) fn authorize_all(&self, action: AccessAction, operation: &'static str) -> Result<()> {

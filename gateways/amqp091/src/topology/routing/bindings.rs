@@ -32,7 +32,7 @@ impl<'a> Bindings<'a> {
         arguments: &FieldTable,
     ) -> Result<()> {
         let records = &self.session.host.records;
-        let mut binding = self.authorized_binding(source, destination, key, arguments, "amqp/bind")?;
+        let mut binding = self.authorized_binding(source, destination, key, arguments, "amqp/bind").await?;
         self.session.check_subscribe(source, "amqp/bind")?;
         let exchange = self.session.exchanges().get(source).await?;
         match &binding.destination {
@@ -72,7 +72,7 @@ impl<'a> Bindings<'a> {
         let Binding { source, destination, routing_key, arguments, .. } = wanted;
         let table = arguments::to_table(arguments);
         let mut binding =
-            self.authorized_binding(source, destination.clone(), routing_key, &table, "amqp/bind")?;
+            self.authorized_binding(source, destination.clone(), routing_key, &table, "amqp/bind").await?;
         self.session.check_subscribe(source, "amqp/bind")?;
         if let Destination::Queue(name) = destination
             && let Some(info) = host.queues.info(name).await?
@@ -106,7 +106,7 @@ impl<'a> Bindings<'a> {
         key: &str,
         arguments: &FieldTable,
     ) -> Result<()> {
-        let binding = self.authorized_binding(source, destination, key, arguments, "amqp/unbind")?;
+        let binding = self.authorized_binding(source, destination, key, arguments, "amqp/unbind").await?;
         let records = &self.session.host.records;
         records.sync().await?;
         let stored = records.read().entries.get(&binding.key()).cloned();
@@ -137,7 +137,7 @@ impl<'a> Bindings<'a> {
     }
 
     /// A binding reads from its source, and decides what its destination gets.
-    fn authorized_binding(
+    async fn authorized_binding(
         self,
         source: &str,
         destination: Destination,
@@ -151,7 +151,9 @@ impl<'a> Bindings<'a> {
         };
         self.session.authorize(AccessAction::Receive, self.session.exchanges().named(source)?, operation)?;
         let grant = self.session.authorize(AccessAction::Send, target, operation)?;
-        self.session.authorize_by(grant, AccessAction::Manage, target, operation)?;
+        let is_temporary = matches!(destination, Destination::Queue(_))
+            && self.session.queues().is_audited_as_temporary(destination.name()).await;
+        self.session.authorize_configure_by(grant, target, operation, is_temporary)?;
         if key.len() > SHORT_STRING_BYTES_MAX {
             return Err(precondition_failed(format!(
                 "a routing key has at most {SHORT_STRING_BYTES_MAX} bytes"

@@ -148,12 +148,12 @@ impl<'a> Exchanges<'a> {
         check_valid(object, &wanted)?;
         host.records.sync().await?;
         if !self.session.may_redeclare(name) {
-            self.session.authorize(AccessAction::Manage, object, DECLARE)?;
+            self.session.authorize_configure(object, DECLARE, auto_delete)?;
         }
         if let Some(current) = host.records.read().exchanges.get(name) {
             return check_equivalent(object, &wanted, current).map(|()| None);
         }
-        self.session.authorize(AccessAction::Manage, object, DECLARE)?;
+        self.session.authorize_configure(object, DECLARE, auto_delete)?;
         object.check_new()?;
         if Matching::of(&wanted) == Some(Matching::ConsistentHash) {
             consistent_hash::check_arguments(&wanted.arguments)?;
