@@ -1,14 +1,54 @@
 //! Health checks. Each applies to the responding node, unless its path names another.
 
+use std::time::Duration;
+
 use http::StatusCode;
-use phalanx_client::ClusterStatus;
+use phalanx_client::{Client, ClusterStatus};
 use serde_json::{Value, json};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::call::Call;
 use super::certificates::expiring_listeners;
 use super::fields::merged;
 use super::reply::{ApiError, Reply, Result};
 use crate::config::node_name;
+
+/// How often a check that has no result yet looks at the node's own view of the cluster.
+const QUORUM_POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// How long the catalog may lack a quorum before such a check fails. An ordinary failover takes less.
+const QUORUM_WAIT: Duration = Duration::from_secs(2);
+/// The Raft group of the catalog.
+const CATALOG_GROUP: u64 = 0;
+
+/// Whether the path of a request is that of a health check.
+pub(super) fn is_check(path: &str) -> bool {
+    let first = path.trim_start_matches('/').strip_prefix("api/").and_then(|rest| rest.split('/').next());
+    matches!(first, Some("aliveness-test" | "health" | "healthchecks"))
+}
+
+/// The reply to a check, as soon as the catalog has had no quorum for [`QUORUM_WAIT`]. The check itself would
+/// retry for half a minute. While there is a quorum this never returns, so a slow cluster is not taken for
+/// dead.
+pub(super) async fn fail_without_quorum(client: &Client) -> Reply {
+    let mut seen_at = Instant::now();
+    while seen_at.elapsed() < QUORUM_WAIT {
+        sleep(QUORUM_POLL_INTERVAL).await;
+        let status = timeout(QUORUM_WAIT, Box::pin(client.admin().status())).await;
+        if matches!(status, Ok(Ok(status)) if has_quorum(&status)) {
+            seen_at = Instant::now();
+        }
+    }
+    failed("the node has no quorum", json!({}))
+}
+
+/// Whether the node knows a leader of the catalog, and reaches a majority of its voters.
+fn has_quorum(status: &ClusterStatus) -> bool {
+    let is_reachable = |id: &&u64| status.nodes.iter().any(|one| one.node == **id && one.reachable);
+    status.groups.iter().find(|group| group.group == CATALOG_GROUP).is_some_and(|catalog| {
+        let voters = &catalog.voter_nodes;
+        catalog.leader_node.is_some() && 2 * voters.iter().filter(is_reachable).count() > voters.len()
+    })
+}
 
 pub(super) async fn answer(call: &Call<'_>, path: &[&str]) -> Result<Reply> {
     match path {

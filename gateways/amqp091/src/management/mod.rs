@@ -106,7 +106,18 @@ impl ManagementApi {
         if let Some(response) = console::lead_there(&request, self.gateway.settings().console) {
             return response;
         }
-        self.answer(&request).await.unwrap_or_else(|error| Reply::from(error).into_response())
+        let answer = if health::is_check(request.uri().path()) {
+            // The login may wait for the catalog too.
+            let own = self.gateway.callers().own();
+            tokio::select! {
+                biased;
+                answer = Box::pin(self.answer(&request)) => answer,
+                reply = Box::pin(health::fail_without_quorum(&own)) => Ok(reply.into_response()),
+            }
+        } else {
+            self.answer(&request).await
+        };
+        answer.unwrap_or_else(|error| Reply::from(error).into_response())
     }
 
     async fn answer(&self, request: &Request<Bytes>) -> Result<Response<Bytes>> {

@@ -17,15 +17,19 @@ struct Fixture {
     broker: MemoryBroker,
 }
 
+fn api_over(client: phalanx_client::Client) -> ManagementApi {
+    let callers = Callers::new(client, OpenDirectory);
+    let settings =
+        Settings { listeners: vec![("amqp", ([127, 0, 0, 1], 5672).into())], ..Settings::default() };
+    let gateway = AmqpGateway::new(settings, callers, &Metrics::default(), CancellationToken::new());
+    let memory = MemoryPool::new(64 << 20, None);
+    ManagementApi { gateway, rates: Rates::default(), memory }
+}
+
 impl Fixture {
     async fn start() -> Self {
         let broker = MemoryBroker::start().await.unwrap();
-        let callers = Callers::new(broker.client().await.unwrap(), OpenDirectory);
-        let settings =
-            Settings { listeners: vec![("amqp", ([127, 0, 0, 1], 5672).into())], ..Settings::default() };
-        let gateway = AmqpGateway::new(settings, callers, &Metrics::default(), CancellationToken::new());
-        let memory = MemoryPool::new(64 << 20, None);
-        Self { api: ManagementApi { gateway, rates: Rates::default(), memory }, broker }
+        Self { api: api_over(broker.client().await.unwrap()), broker }
     }
 
     /// `line` is the expected status, the method, the path, and the body if there is one.

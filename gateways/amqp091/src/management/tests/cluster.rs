@@ -1,8 +1,13 @@
 //! The endpoints that concern the whole cluster.
 
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::Request;
 use serde_json::json;
 
-use super::Fixture;
+use super::{Fixture, api_over};
+use crate::management::{ManagementApi, health};
 
 #[tokio::test(start_paused = true)]
 async fn health_checks_and_empty_lists_have_the_statuses_of_rabbitmq() {
@@ -208,4 +213,52 @@ async fn an_argument_of_a_queue_without_a_value_is_shown_as_undefined() {
     let fixture = Fixture::start().await;
     fixture.call(r#"201 PUT queues/%2F/q {"durable":true,"arguments":{"note":null}}"#).await;
     assert_eq!(fixture.call("200 GET queues/%2F/q").await["arguments"]["note"], "undefined");
+}
+
+const CHECKS_OF_THE_CLUSTER: [&str; 9] = [
+    "health/checks/alarms",
+    "health/checks/local-alarms",
+    "health/checks/virtual-hosts",
+    "health/checks/is-in-service",
+    "health/checks/ready-to-serve-clients",
+    "health/checks/metadata-store/initialized",
+    "health/checks/node-is-quorum-critical",
+    "healthchecks/node",
+    "aliveness-test/%2F",
+];
+
+/// The status of a check, and how long it has taken.
+async fn check(api: &ManagementApi, path: &str) -> (u16, Duration) {
+    let request = Request::get(format!("/api/{path}")).header("authorization", "Basic Z3Vlc3Q6Z3Vlc3Q=");
+    let began = tokio::time::Instant::now();
+    (api.respond(request.body(Bytes::new()).unwrap()).await.status().as_u16(), began.elapsed())
+}
+
+#[tokio::test(start_paused = true)]
+async fn without_a_quorum_health_checks_fail_within_seconds() {
+    for is_silent in [false, true] {
+        let mut cluster = phalanx_memory::MemoryCluster::start().await;
+        let api = api_over(cluster.client(1));
+        assert_eq!(check(&api, CHECKS_OF_THE_CLUSTER[0]).await.0, 200);
+        if is_silent {
+            cluster.silence(1);
+        } else {
+            cluster.lose_majority().await;
+        }
+        for path in CHECKS_OF_THE_CLUSTER {
+            let (status, took) = check(&api, path).await;
+            assert!(status == 503 && took < Duration::from_secs(6), "{path}: {status} after {took:?}");
+        }
+        assert_eq!(check(&api, "health/checks/port-listener/5672").await.0, 200);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_health_check_does_not_fail_while_there_is_a_quorum() {
+    let mut cluster = phalanx_memory::MemoryCluster::start().await;
+    cluster.crash(3).await;
+    let client = cluster.client(1);
+    client.admin().create_queue("served", Default::default()).await.unwrap();
+    let failed = tokio::time::timeout(Duration::from_secs(30), health::fail_without_quorum(&client)).await;
+    assert!(failed.is_err());
 }
