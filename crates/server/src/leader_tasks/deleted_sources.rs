@@ -9,7 +9,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::try_join_all;
-use phalanx_canary::Canary;
 use phalanx_state_machine::command::{CommandKind, ForgetSources, Inbox};
 use phalanx_state_machine::feature_level::FINISHED_TRANSFERS_LEVEL;
 use phalanx_state_machine::ids::QueueUid;
@@ -106,10 +105,8 @@ async fn check_targets(
 
 /// The sources that their shards have dropped, according to this node's copy of the catalog.
 fn only_deleted(state: &NodeState, mut sources: Vec<QueueUid>) -> Vec<QueueUid> {
-    let known = read_local(state, |catalog| {
-        sources.retain(|uid| catalog.queue(*uid).is_none() && catalog.is_deleted(*uid));
-    });
-    if known.is_none() || Canary::InboxOutlivesSource.is_planted() { Vec::new() } else { sources }
+    let known = read_local(state, |catalog| sources.retain(|uid| catalog.is_dropped(*uid)));
+    if known.is_some() { sources } else { Vec::new() }
 }
 
 async fn propose_all(replica: &Replica, commands: Vec<CommandKind>) -> Result<(), Status> {

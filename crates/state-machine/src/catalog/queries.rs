@@ -2,6 +2,8 @@
 
 use std::ops::Bound;
 
+use phalanx_canary::Canary;
+
 use super::{Catalog, QueueEntry, QueueState};
 use crate::command::{GroupRow, NodeRow, QueueKind};
 use crate::ids::{Id128, NodeId, QueueUid, RaftGroupId};
@@ -68,6 +70,12 @@ impl Catalog {
             // The queues of a backup get their names when all of them are loaded.
             None => uid <= self.last_uid && !self.is_being_restored(uid),
         }
+    }
+
+    /// Whether a queue of that uid is deleted and its shard has dropped it, so that its targets may forget it.
+    #[must_use]
+    pub fn is_dropped(&self, uid: QueueUid) -> bool {
+        self.queue(uid).is_none() && self.is_deleted(uid) && !Canary::InboxOutlivesSource.is_planted()
     }
 
     /// Whether all queues of that restore have their names.

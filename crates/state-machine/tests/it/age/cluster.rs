@@ -12,7 +12,7 @@ use phalanx_state_machine::invariants;
 use phalanx_state_machine::limits::first_token;
 use phalanx_state_machine::machine::{MachineKind, OutboxMessage, TransferRoute};
 use phalanx_state_machine::memory_share::{IdMemory, MemoryShare};
-use phalanx_state_machine::reply::{Applied, Payload, Reply};
+use phalanx_state_machine::reply::{Applied, Payload, Rejection, Reply};
 
 use super::sources;
 use crate::catalog;
@@ -219,7 +219,13 @@ impl Cluster {
         };
         let messages = page.messages.into_iter().map(carried).collect();
         let transfer = Transfer { uid: target, source, messages, from_queue, ..Transfer::default() };
-        let reply = self.shard_of(target).one(CommandKind::Transfer(transfer));
+        let mut reply = self.shard_of(target).one(CommandKind::Transfer(transfer.clone()));
+        // A target that has forgotten sources makes a new one prove that it is not one of them.
+        if let Reply::Rejected(Rejection::VersionMismatch { actual }) = reply {
+            reply = self
+                .shard_of(target)
+                .one(CommandKind::Transfer(Transfer { inbox_epoch: actual, ..transfer }));
+        }
         let Reply::Transferred { through } = reply else { panic!("{route:?} is stuck: {reply:?}") };
         let confirmation = Transferred { uid: source, through, target: if from_queue { target } else { 0 } };
         self.groups[shard].one(CommandKind::Transferred(confirmation));

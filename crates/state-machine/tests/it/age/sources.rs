@@ -1,7 +1,6 @@
 //! Queues that send to a lasting target before they are deleted, and how that target forgets them.
 
-use phalanx_canary::Canary;
-use phalanx_state_machine::command::{CommandKind, Inbox, MoveMessages, QueueSettings, SettleAction};
+use phalanx_state_machine::command::{CommandKind, ForgetSources, MoveMessages, QueueSettings, SettleAction};
 
 use super::calls::{drain, message, queue, receive, send, settle};
 use super::cluster::{Cluster, SHARDS};
@@ -27,16 +26,16 @@ pub fn visit(visit: &mut Visit<'_>) {
 
 /// Removes the inboxes of the sources that the catalog no longer has, as the leaders of the targets do.
 pub fn forget_deleted(cluster: &mut Cluster) {
-    if Canary::InboxOutlivesSource.is_planted() {
-        return;
-    }
     for shard in SHARDS {
-        let machine = &cluster.groups[shard].machine;
-        let inboxes = machine.queue_uids().flat_map(|uid| machine.inboxes(uid).0);
-        let outlived = inboxes.filter(|inbox| cluster.catalog().queue(inbox.uid).is_none());
-        let commands: Vec<CommandKind> = outlived
-            .map(|inbox| CommandKind::CloseInbox(Inbox { uid: inbox.target, binding: inbox.uid }))
-            .collect();
+        let mut commands = Vec::new();
+        let mut after = 0;
+        while let Some((uid, mut sources)) = cluster.groups[shard].machine.next_target(after) {
+            after = uid;
+            sources.retain(|source| cluster.catalog().is_dropped(*source));
+            if !sources.is_empty() {
+                commands.push(CommandKind::ForgetSources(ForgetSources { uid, sources }));
+            }
+        }
         cluster.groups[shard].apply(commands);
     }
 }
