@@ -102,6 +102,8 @@ async fn watch_peer(groups: &Arc<Groups>, address: &str) {
                     never = measure(groups, &peer) => match never {},
                 };
                 *peer.watch.lock() = state;
+                // The disk of a node that is gone delays nobody.
+                *peer.sync_time.lock() = Duration::ZERO;
                 broken
             }
             // The call was never established, so nothing broke.

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use openraft::{Instant as _, ServerState};
 use parking_lot::Mutex;
+use phalanx_state_machine::ids::ReplicaId;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -14,6 +15,9 @@ use tokio_util::sync::CancellationToken;
 use super::Stopped;
 use crate::group::Group;
 use crate::types::{LogId, Vote};
+
+/// A candidate that gets a replica's vote this often in a row, and does not win, has to let that replica try.
+const WASTED_VOTES_MAX: u32 = 2;
 
 /// What a replica remembers about leases, beside the times that openraft keeps.
 pub(crate) struct Lease {
@@ -28,8 +32,17 @@ struct State {
     revoked: Option<(Vote, Revocation)>,
     /// When this replica first granted a pre-vote since its own last attempt.
     promised_at: Option<Instant>,
+    backed: Option<Backed>,
     /// Cancelled and replaced when this replica gives up a leadership.
     given_up: CancellationToken,
+}
+
+/// The candidate that got this replica's latest vote.
+struct Backed {
+    candidate: ReplicaId,
+    /// The number of terms in a row in which it got the vote, without a leader between them.
+    term_count: u32,
+    at: Instant,
 }
 
 /// The early end of a lease.
@@ -92,6 +105,24 @@ impl Lease {
     pub(super) fn take_promise(&self) {
         self.state.lock().promised_at = None;
     }
+
+    /// Records a vote for `candidate` in a new term. `previous` is the vote that it replaces.
+    pub(super) fn note_vote(&self, candidate: ReplicaId, previous: Vote) {
+        let backed = &mut self.state.lock().backed;
+        let earlier = backed.take().filter(|earlier| earlier.candidate == candidate && !previous.committed);
+        let term_count = earlier.map_or(0, |earlier| earlier.term_count) + 1;
+        *backed = Some(Backed { candidate, term_count, at: Instant::now() });
+    }
+
+    /// Whether `candidate` has had this replica's vote in several terms in a row, the last one `within` this
+    /// time.
+    pub(super) fn has_wasted_votes(&self, candidate: ReplicaId, within: Duration) -> bool {
+        self.state.lock().backed.as_ref().is_some_and(|backed| {
+            backed.candidate == candidate
+                && backed.term_count >= WASTED_VOTES_MAX
+                && backed.at.elapsed() < within
+        })
+    }
 }
 
 impl Group {
@@ -125,5 +156,25 @@ impl Group {
             return is_renewed || self.leadership().borrow().is_leader;
         }
         is_renewed && self.lease.revocation(view.vote, self.leader_heard_at(view)).is_none()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::types::vote;
+
+    #[tokio::test(start_paused = true)]
+    async fn only_votes_in_a_row_without_a_leader_are_wasted() {
+        let lease = Lease::new(Duration::ZERO);
+        let within = Duration::from_secs(10);
+        lease.note_vote(2, vote(1, 1, true));
+        assert!(!lease.has_wasted_votes(2, within));
+        lease.note_vote(2, vote(2, 2, false));
+        assert!(lease.has_wasted_votes(2, within) && !lease.has_wasted_votes(3, within));
+        tokio::time::sleep(within).await;
+        assert!(!lease.has_wasted_votes(2, within), "this replica has had its chance");
+        lease.note_vote(2, vote(3, 2, true));
+        assert!(!lease.has_wasted_votes(2, within), "it has led meanwhile");
     }
 }

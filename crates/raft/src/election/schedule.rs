@@ -14,7 +14,7 @@ use crate::pace::Pace;
 use crate::types::Vote;
 
 /// Each term without a leader doubles the wait, up to this many times.
-const DOUBLINGS_MAX: u32 = 4;
+pub(super) const DOUBLINGS_MAX: u32 = 4;
 /// After a leader's death, the pause between attempts doubles up to this. A first attempt often fails: the
 /// other follower has not noticed the death yet, or has the longer log. A pre-vote changes nothing, so the
 /// next one can follow soon.

@@ -3,6 +3,8 @@
 use openraft::raft::{VoteRequest, VoteResponse};
 
 use super::Stopped;
+use super::lease::RaftView;
+use super::schedule::DOUBLINGS_MAX;
 use crate::group::Group;
 use crate::types::Types;
 
@@ -24,20 +26,39 @@ impl Group {
         kind: VoteKind,
     ) -> Result<VoteResponse<Types>, Stopped> {
         let view = self.raft_view().await?;
+        let candidate = request.vote.leader_id.voted_for;
         // A leader that stands for election has restarted or given up, so it needs no protection.
-        let is_former_leader = request.vote.leader_id.voted_for == view.vote.leader_id.voted_for;
+        let is_former_leader = candidate == view.vote.leader_id.voted_for;
         if kind != VoteKind::Transfer && !is_former_leader && self.has_live_leader(&view) {
             return Ok(VoteResponse::new(view.vote, view.last, false));
         }
         if kind == VoteKind::PreVote {
-            let is_granted = request.last_log_id >= view.last && request.vote >= view.vote;
+            let is_granted = request.last_log_id >= view.last
+                && request.vote >= view.vote
+                && !self.should_stand_instead(&request, &view);
             if is_granted {
                 self.lease.promise();
             }
             return Ok(VoteResponse::new(view.vote, view.last, is_granted));
         }
+        let is_new_term = request.vote.leader_id.term > view.vote.leader_id.term;
         // This passes openraft's own lease, which never ends, unless another leader has come meanwhile.
         request.leadership_transfer_from = Some(view.vote);
-        self.raft().vote(request).await.map_err(|_| Stopped::Stopped)
+        let response = self.raft().vote(request).await.map_err(|_| Stopped::Stopped)?;
+        if response.vote_granted && is_new_term {
+            self.lease.note_vote(candidate, view.vote);
+        }
+        Ok(response)
+    }
+
+    /// Whether a candidate gives up its elections before a slow vote can reach it, while this replica could win.
+    /// Nodes up to version 0.3.0 do, because their timeouts are constant. Each of their terms would restart
+    /// this replica's own wait.
+    fn should_stand_instead(&self, request: &VoteRequest<Types>, view: &RaftView) -> bool {
+        // This replica needs its longest wait and one election.
+        let time_to_win = self.options().election_max * (1 << DOUBLINGS_MAX) + self.pace().round() * 3;
+        !view.vote.committed
+            && request.last_log_id == view.last
+            && self.lease.has_wasted_votes(request.vote.leader_id.voted_for, time_to_win)
     }
 }
