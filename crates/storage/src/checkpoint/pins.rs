@@ -12,6 +12,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use parking_lot::MutexGuard;
 
 use crate::Error;
 
@@ -207,6 +208,14 @@ impl Pin {
 }
 
 impl ReplicaRows {
+    /// Locks the pins, and removes those of streams that no longer exist.
+    pub(super) fn live_pins(&self) -> MutexGuard<'_, Pins> {
+        let mut pins = self.pinned.lock();
+        let dropped = std::mem::take(&mut *self.dropped_streams.lock());
+        dropped.into_iter().for_each(|stream| pins.remove(stream));
+        pins
+    }
+
     /// Saves the old values that streams still need, before `changes` are written. The caller holds the
     /// writer lock, so no stream can begin meanwhile. Only fatal errors are returned; any other error ends
     /// the affected stream.
@@ -214,7 +223,7 @@ impl ReplicaRows {
         self: &Arc<Self>,
         changes: &BTreeMap<Bytes, Option<SplitRow>>,
     ) -> Result<(), Error> {
-        let streams: Vec<u64> = self.pinned.lock().by_stream.keys().copied().collect();
+        let streams: Vec<u64> = self.live_pins().by_stream.keys().copied().collect();
         for stream in streams {
             let Err(error) = self.save_for_stream(stream, changes) else { continue };
             if let Ok(pin) = self.pinned.lock().get(stream) {

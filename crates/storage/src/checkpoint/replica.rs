@@ -112,6 +112,7 @@ impl ReplicaCheckpoint {
                 writer: Mutex::new(()),
                 batch_floor,
                 pinned: Mutex::default(),
+                dropped_streams: Mutex::default(),
                 manifest: RwLock::new(manifest),
                 garbage: Mutex::new(garbage),
                 damaged: Mutex::default(),
@@ -307,7 +308,7 @@ impl ReplicaCheckpoint {
         let _writer = inner.writer.lock();
         let deleted = inner.collect_uncounted(rows_max)?;
         // A stream needs every row that its manifest counts, garbage or not.
-        if deleted > 0 || !inner.pinned.lock().is_empty() {
+        if deleted > 0 || !inner.live_pins().is_empty() {
             return Ok(deleted);
         }
         inner.collect_counted(rows_max)

@@ -49,6 +49,8 @@ pub(super) struct ReplicaRows {
     /// held while rows of the generation in use are written, and by readers that must not see half of such a
     /// write.
     pub(super) pinned: Mutex<Pins>,
+    /// The streams that were dropped while `pinned` was held. [`Self::live_pins`] removes their pins.
+    pub(super) dropped_streams: Mutex<Vec<u64>>,
     pub(super) manifest: RwLock<Option<Manifest>>,
     pub(super) garbage: Mutex<Garbage>,
     /// The keys of live rows that have failed a check, until the repair task takes them.

@@ -36,7 +36,7 @@ impl RowStream {
             replica: inner.replica,
             why: "there is no checkpoint yet".to_owned(),
         })?;
-        let number = inner.pinned.lock().add(manifest.generation, saved_bytes_max);
+        let number = inner.live_pins().add(manifest.generation, saved_bytes_max);
         Ok(Self {
             inner: Arc::clone(inner),
             number: number.ok_or(Error::StreamBusy { replica: inner.replica })?,
@@ -150,6 +150,10 @@ impl RowStream {
 
 impl Drop for RowStream {
     fn drop(&mut self) {
-        self.inner.pinned.lock().remove(self.number);
+        // Async tasks drop streams, so this must not wait: `pinned` is held during writes to the disk.
+        match self.inner.pinned.try_lock() {
+            Some(mut pins) => pins.remove(self.number),
+            None => self.inner.dropped_streams.lock().push(self.number),
+        }
     }
 }
