@@ -61,7 +61,7 @@ impl GatewayState {
     /// books count them as unread.
     pub(crate) async fn note_deletion(&self, topic: &str) {
         let telling = self.tell_coordinator(Vec::new(), Some(topic.to_owned()));
-        if timeout(BOOKING_WAIT_MAX, telling.boxed()).await.is_err() {
+        if timeout(peers::DELETION_WAIT_MAX, telling.boxed()).await.is_err() {
             tracing::warn!(topic, "the books may lack the unread records of a deleted topic");
         }
     }

@@ -23,6 +23,9 @@ const PROTOCOL: &str = "~kafka.coordinator";
 const QUESTIONS_MAX: usize = 256;
 /// Timeout for the coordinator's response. Later requests on the client's connection wait, too.
 const ANSWER_WAIT_MAX: Duration = Duration::from_secs(5);
+/// The same for the report on a topic that is about to be deleted. Nothing can repeat that report later, and it
+/// takes several commits, which may be slow.
+pub(in crate::coordinator) const DELETION_WAIT_MAX: Duration = Duration::from_secs(15);
 /// Delay between attempts to attach to the node's relay.
 const ATTACH_PAUSE: Duration = Duration::from_millis(200);
 
@@ -73,7 +76,8 @@ pub(crate) async fn ask(gateway: &GatewayState, question: &PeerQuestion) -> Resu
         body: question.encode_to_vec().into(),
         ..Default::default()
     };
-    let response = timeout(ANSWER_WAIT_MAX, gateways::ask(&gateway.own, &request)).await;
+    let wait_max = if question.topic_to_delete.is_some() { DELETION_WAIT_MAX } else { ANSWER_WAIT_MAX };
+    let response = timeout(wait_max, gateways::ask(&gateway.own, &request)).await;
     let answer =
         response.ok().and_then(|response| PeerAnswer::decode(response.ok()?.answers.pop()?.body).ok());
     let PeerAnswer { error, number } = answer.unwrap_or_default();
