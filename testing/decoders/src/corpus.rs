@@ -146,7 +146,7 @@ pub fn wire_message() -> Vec<Vec<u8>> {
     let entries = bodies.map(|(body, index)| v1::Entry { term: 9, index, body: body.into() }).collect();
     let append = v1::Append { ballot: Some(ballot), previous: Some(last), committed: Some(last), entries };
     let matched = v1::append_response::Result::Matched(v1::Matched { log_id: Some(last) });
-    let answer = v1::AppendResponse { result: Some(matched) };
+    let answer = v1::AppendResponse { result: Some(matched), conflict_hint: None };
     let vote = v1::VoteRequest {
         peer: Some(peer.clone()),
         ballot: Some(ballot),

@@ -8,6 +8,7 @@ use tokio::time::Instant;
 use tonic::Status;
 
 use crate::auth::caller::Caller;
+use crate::routing::node_state::NodeState;
 use crate::status::{self, Reason};
 
 /// Initial back-off, which doubles up to [`BACKOFF_MAX`]. A leader that was just elected needs about this
@@ -32,11 +33,13 @@ impl From<Status> for AttemptError {
 }
 
 /// Calls `attempt` until it succeeds, fails permanently, or the next back-off would end after the deadline. A
-/// call that a peer has forwarded gets one attempt, because the peer does the retrying.
+/// call that a peer has forwarded gets one attempt, because the peer does the retrying. A node that is cut
+/// off does not wait for a leader either, so that its client can turn to another node.
 ///
 /// # Errors
 /// The error of the last attempt.
 pub(super) async fn retry<A, F>(
+    state: &NodeState,
     caller: &Caller,
     deadline: Instant,
     attempt: impl Fn() -> F,
@@ -50,7 +53,10 @@ where
             Ok(response) => return Ok(response),
             Err(error) => error,
         };
-        if caller.is_forwarded || !error.is_retryable || Instant::now() + backoff >= deadline {
+        let is_cut_off = status::has_reason(&error.status, Reason::NoLeader)
+            && state.health.was_ready()
+            && state.health.is_in_minority();
+        if caller.is_forwarded || is_cut_off || !error.is_retryable || Instant::now() + backoff >= deadline {
             return Err(error.status);
         }
         tokio::time::sleep(backoff).await;

@@ -195,14 +195,20 @@ impl NodeHealth {
         of_node.into_iter().flatten().chain(of_replicas).collect()
     }
 
-    fn network_condition(&self, hears_a_leader: bool) -> Option<NodeCondition> {
+    /// Whether this node has lost contact with most other nodes. This is stricter than "no majority": in a
+    /// cluster of two, the loss of one node does not cut off the other.
+    #[must_use]
+    pub fn is_in_minority(&self) -> bool {
         let others = self.peers.others();
         let in_contact = others.iter().filter(|(_, peer)| peer.contact().is_mutual()).count();
-        // This is stricter than "no majority": in a cluster of two, the loss of one node does not cut off the
-        // other.
-        if !hears_a_leader && (in_contact + 1) * 2 < others.len() + 1 {
+        (in_contact + 1) * 2 < others.len() + 1
+    }
+
+    fn network_condition(&self, hears_a_leader: bool) -> Option<NodeCondition> {
+        if !hears_a_leader && self.is_in_minority() {
             return Some(NodeCondition::of_node(ConditionKind::CutOff));
         }
+        let others = self.peers.others();
         let (node, _) = others.iter().find(|(_, peer)| peer.contact().is_one_way())?;
         Some(NodeCondition::of_node(ConditionKind::Unreached).with_details(&format!("node {node}")))
     }

@@ -180,7 +180,7 @@ impl AnyCall<'_> {
         serve: &(dyn Fn(Arc<Replica>) -> LocalAnswer<'a> + Sync),
     ) -> Result<Response<AnyAnswer>, Status> {
         let attempt = || async { self.serve_or_forward(CATALOG, serve).await.map_err(AttemptError::from) };
-        retry(self.caller, self.deadline, attempt).await
+        retry(self.state, self.caller, self.deadline, attempt).await
     }
 
     async fn at_queue<'a>(
@@ -214,7 +214,7 @@ impl AnyCall<'_> {
             };
             self.serve_or_forward(group, serve_expected).await.map_err(AttemptError::from)
         };
-        retry(self.caller, self.deadline, attempt).await
+        retry(self.state, self.caller, self.deadline, attempt).await
     }
 
     async fn serve_or_forward<F: Future<Output = Result<AnyAnswer, Status>>>(

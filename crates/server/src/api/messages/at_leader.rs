@@ -67,7 +67,8 @@ async fn serve_any<'a>(
     let needs_recheck = call.state.is_allowed_without_row(call.caller, call.rule, call.namespace, call.queue);
     let mut unknown_outcome = None;
     loop {
-        match retry(call.caller, call.deadline, || attempt(call, needs_recheck, request, serve)).await {
+        let next_attempt = || attempt(call, needs_recheck, request, serve);
+        match retry(call.state, call.caller, call.deadline, next_attempt).await {
             Err(error) if unknown_outcome.is_none() && call.may_retry_after(&error) => {
                 unknown_outcome = Some(error)
             }

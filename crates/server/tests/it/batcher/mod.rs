@@ -78,6 +78,10 @@ impl Log for FakeLog {
         Some(*self.backlog.lock())
     }
 
+    fn pace(&self) -> phalanx_raft::Pace {
+        phalanx_raft::Pace::default()
+    }
+
     fn wait_after(&self, bytes: usize) -> Duration {
         if bytes == 0 { Duration::ZERO } else { *self.wait.lock() }
     }
