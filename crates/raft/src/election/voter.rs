@@ -41,14 +41,13 @@ impl Group {
             }
             return Ok(VoteResponse::new(view.vote, view.last, is_granted));
         }
-        let is_new_term = request.vote.leader_id.term > view.vote.leader_id.term;
-        // This passes openraft's own lease, which never ends, unless another leader has come meanwhile.
-        request.leadership_transfer_from = Some(view.vote);
-        let response = self.raft().vote(request).await.map_err(|_| Stopped::Stopped)?;
-        if response.vote_granted && is_new_term {
+        // This is noted first, because a candidate that gives up cancels the call.
+        if request.vote.leader_id.term > view.vote.leader_id.term && request.last_log_id >= view.last {
             self.lease.note_vote(candidate, view.vote);
         }
-        Ok(response)
+        // This passes openraft's own lease, which never ends, unless another leader has come meanwhile.
+        request.leadership_transfer_from = Some(view.vote);
+        self.raft().vote(request).await.map_err(|_| Stopped::Stopped)
     }
 
     /// Whether a candidate gives up its elections before a slow vote can reach it, while this replica could win.
