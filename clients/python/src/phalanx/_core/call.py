@@ -99,18 +99,18 @@ class Core:
             begin = time.monotonic()
             timeout = min(end - begin, attempt_max)
             attempt = self._attempt(target, method, request() if callable(request) else request, timeout)
-            # Long polls are expected to be silent, so they do not trigger a leader probe.
-            if queue is not None and only_target is None and not extra and self.router.is_known_leader(queue, target):
-                outcome = await self._unless_leader_changed(attempt, queue, target)
+            if queue is not None and only_target is None and self.router.is_known_leader(queue, target):
+                outcome = await self._unless_leader_changed(attempt, queue, target, extra)
             else:
                 outcome = await attempt
             if not isinstance(outcome, Failure):
                 self.router.record_success(target)
                 return outcome
             self.update_router(queue, target, outcome)
-            # On a slow cluster, a retry takes as long as this attempt would have. The node may have given up a
-            # little before the client.
-            if outcome.error_class is ErrorClass.OUTCOME_UNKNOWN and time.monotonic() - begin >= attempt_max * 0.75:
+            # On a slow cluster, a retry takes as long as this attempt would have. The node may have given up
+            # a little before the client.
+            has_timed_out = time.monotonic() - begin >= attempt_max * 0.75
+            if outcome.error_class is ErrorClass.OUTCOME_UNKNOWN and has_timed_out:
                 attempt_max *= 2
             outcome_unknown = outcome_unknown or outcome.error_class is ErrorClass.OUTCOME_UNKNOWN
             if outcome.error_class is ErrorClass.OUTCOME_UNKNOWN and on_outcome_unknown is not None:
@@ -147,12 +147,19 @@ class Core:
             raise
 
     async def _unless_leader_changed(
-        self, attempt: Coroutine[Any, Any, Union[Response, Failure]], queue: QueueKey, target: Target
+        self,
+        attempt: Coroutine[Any, Any, Union[Response, Failure]],
+        queue: QueueKey,
+        target: Target,
+        poll_wait: float,
     ) -> Union[Response, Failure]:
         """The outcome of the attempt, or a failure if the node is silent and another one leads now."""
         running = asyncio.ensure_future(attempt)
         probe: Optional[asyncio.Future[bool]] = None
         try:
+            if poll_wait:
+                # A long poll is expected to be silent for this long.
+                await asyncio.wait({running}, timeout=poll_wait)
             while True:
                 await asyncio.wait({running}, timeout=limits.DOUBT_AFTER_S)
                 if not running.done():
