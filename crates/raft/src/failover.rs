@@ -124,7 +124,7 @@ async fn watch_peer(groups: &Arc<Groups>, address: &str) {
     }
 }
 
-/// Measures the round trips to a peer, and asks it how slow its disk is.
+/// Measures the round trips to a peer, asks it how slow its disk is, and keeps the call for appends open.
 async fn measure(groups: &Groups, peer: &PeerConnection) -> Infallible {
     let mut control = peer.control.clone();
     loop {
@@ -133,6 +133,8 @@ async fn measure(groups: &Groups, peer: &PeerConnection) -> Infallible {
         if let Ok(Ok(response)) = tokio::time::timeout(PING_TIMEOUT, ping).await {
             peer.round_trips.record(began_at);
             *peer.sync_time.lock() = Duration::from_micros(response.into_inner().sync_time_us.into());
+            // A new leader would otherwise spend two round trips on opening this call, during the failover.
+            let _ = peer.appends.call(PING_TIMEOUT).await;
         }
         sleep_about(PING_INTERVAL).await;
     }
