@@ -128,8 +128,8 @@ impl ClientBuilder {
     /// attempt of a unary call may take twice as long. Default: 3 s.
     ///
     /// The client fails over sooner if another node reports a new leader. For a minute after a response has
-    /// taken more than half of the timeout, it is up to four times as long, so that a slow cluster gets the time
-    /// that it needs.
+    /// taken more than half of the timeout, it is up to four times as long, so that a slow cluster gets the
+    /// time that it needs.
     pub fn stall_timeout(mut self, timeout: Duration) -> Self {
         self.settings.stall_timeout = timeout;
         self

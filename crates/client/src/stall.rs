@@ -8,8 +8,8 @@ use tokio::time::{Instant, Sleep};
 
 use crate::limits;
 
-/// Lengthens a client's stall timeout while responses are slow. On a cluster whose commits take longer than the
-/// timeout, every retry would otherwise be given up just like the first attempt.
+/// Lengthens a client's stall timeout while responses are slow. On a cluster whose commits take longer than
+/// the timeout, every retry would otherwise be given up just like the first attempt.
 #[derive(Default)]
 pub(crate) struct StallBackoff(Mutex<Option<(u32, Instant)>>);
 

@@ -196,18 +196,21 @@ impl Nemesis {
                 let seconds = random.random_range(-600_i64..600);
                 self.machines.set_clock(victims[0], seconds)
             }
-            Fault::Strobe => {
-                let end = tokio::time::Instant::now() + hold;
-                let mut is_ahead = false;
-                while tokio::time::Instant::now() < end {
-                    is_ahead = !is_ahead;
-                    self.machines.set_clock(victims[0], if is_ahead { 300 } else { -300 })?;
-                    tokio::time::sleep(Duration::from_millis(200)).await;
-                }
-                Ok(())
-            }
+            Fault::Strobe => self.strobe(victims[0], hold).await,
             ailment => Err(io::Error::other(format!("{} is an ailment", ailment.name()))),
         }
+    }
+
+    /// Makes a node's clock jump back and forth for the time `hold`.
+    async fn strobe(&mut self, victim: u64, hold: Duration) -> io::Result<()> {
+        let end = tokio::time::Instant::now() + hold;
+        let mut is_ahead = false;
+        while tokio::time::Instant::now() < end {
+            is_ahead = !is_ahead;
+            self.machines.set_clock(victim, if is_ahead { 300 } else { -300 })?;
+            tokio::time::sleep(Duration::from_millis(200)).await;
+        }
+        Ok(())
     }
 
     /// Flips bits in the files of a node that is down. Two damaged replicas of three are more than is

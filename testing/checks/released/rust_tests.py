@@ -20,8 +20,8 @@ from phalanx_harness import ROOT
 from tables import Correction, Part, extracted
 
 PACKAGE = "crates/cli"
-#: Cargo would compile these paths into the tests. They read them at run time instead. A part of a constant stays,
-#: and points into the release's files in the cache.
+#: Cargo would compile these paths into the tests. They read them at run time instead. A part of a constant
+#: stays, and points into the release's files in the cache.
 COMPILED_PATH = re.compile(r'(?<!concat!\()env!\(("CARGO_BIN_EXE_phalanx"|"CARGO_MANIFEST_DIR")\)')
 #: The tests take this for the version of the binary that they start, so it becomes today's.
 COMPILED_VERSION = 'env!("CARGO_PKG_VERSION")'

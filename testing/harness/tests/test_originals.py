@@ -62,10 +62,15 @@ def test_etcd_stores_a_key(tmp_path):
     programs = install.original("etcd") / "bin"
     url = f"http://127.0.0.1:{port}"
     peer_url = f"http://127.0.0.1:{peer_port}"
-    options = [f"--listen-client-urls={url}", f"--advertise-client-urls={url}", f"--listen-peer-urls={peer_url}"]
+    options = [
+        f"--listen-client-urls={url}",
+        f"--advertise-client-urls={url}",
+        f"--listen-peer-urls={peer_url}",
+    ]
     with Program("etcd", [programs / "etcd", *options], tmp_path):
         connect(port).close()
-        command = [programs / "etcdctl", f"--endpoints={url}", f"--command-timeout={TIMEOUT_S}s", "put", "k", "v"]
+        etcdctl = [programs / "etcdctl", f"--endpoints={url}", f"--command-timeout={TIMEOUT_S}s"]
+        command = [*etcdctl, "put", "k", "v"]
         assert subprocess.check_output(command, text=True) == "OK\n"
 
 

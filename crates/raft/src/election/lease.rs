@@ -21,7 +21,8 @@ const WASTED_VOTES_MAX: u32 = 2;
 
 /// What a replica remembers about leases, beside the times that openraft keeps.
 pub(crate) struct Lease {
-    /// For this long after a revocation, a message from the leader is taken for one that was still on its way.
+    /// For this long after a revocation, a message from the leader is taken for one that was still on its
+    /// way.
     afterglow: Duration,
     state: Mutex<State>,
     revoked: Notify,

@@ -50,9 +50,9 @@ impl Group {
         self.raft().vote(request).await.map_err(|_| Stopped::Stopped)
     }
 
-    /// Whether a candidate gives up its elections before a slow vote can reach it, while this replica could win.
-    /// Nodes up to version 0.3.0 do, because their timeouts are constant. Each of their terms would restart
-    /// this replica's own wait.
+    /// Whether a candidate gives up its elections before a slow vote can reach it, while this replica could
+    /// win. Nodes up to version 0.3.0 do, because their timeouts are constant. Each of their terms would
+    /// restart this replica's own wait.
     fn should_stand_instead(&self, request: &VoteRequest<Types>, view: &RaftView) -> bool {
         // This replica needs its longest wait and one election.
         let time_to_win = self.options().election_max * (1 << DOUBLINGS_MAX) + self.pace().round() * 3;

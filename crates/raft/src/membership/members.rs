@@ -86,7 +86,8 @@ impl Group {
             return Ok(Readiness::NotYet("has not answered lately"));
         }
         let matched = metrics.replication.as_ref().and_then(|all| all.get(&to).copied().flatten());
-        // Entries in flight do not count: on a slow disk there are always some, and the target waits for them.
+        // Entries in flight do not count: on a slow disk there are always some, and the target waits for
+        // them.
         let committed = metrics.local_committed.map_or(0, |id| id.index);
         let lag = committed.saturating_sub(matched.map_or(0, |id| id.index));
         Ok(if lag <= LAG_MAX { Readiness::Ready } else { Readiness::NotYet("lags behind") })

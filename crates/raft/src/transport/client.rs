@@ -325,9 +325,9 @@ impl RaftNetworkV2<Types> for Client {
         if is_founding {
             self.share_first_entry().await?;
         }
-        // The voter mistakes that append for a leader's, and would reject votes until its lease ends, so bypass
-        // the lease. No real lease is at stake: a voter with an entry from any leader rejects this candidate
-        // for its short log.
+        // The voter mistakes that append for a leader's, and would reject votes until its lease ends, so
+        // bypass the lease. No real lease is at stake: a voter with an entry from any leader rejects this
+        // candidate for its short log.
         let is_transfer = is_founding || request.leadership_transfer_from.is_some();
         self.request_vote(request, if is_transfer { VoteKind::Transfer } else { VoteKind::Vote }).await
     }

@@ -113,7 +113,8 @@ impl Health {
         self.unready_reason().is_none()
     }
 
-    /// Whether the log has made no progress for [`STALL_MAX`], or for up to three times as long on a slow disk.
+    /// Whether the log has made no progress for [`STALL_MAX`], or for up to three times as long on a slow
+    /// disk.
     #[must_use]
     pub fn is_log_stalled(&self) -> bool {
         self.last_progress.lock().is_log_stalled()

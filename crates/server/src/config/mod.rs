@@ -380,7 +380,8 @@ impl Default for Limits {
             throttle_replays: false,
             producer_idle_seconds: PRODUCER_IDLE_SECONDS_MAX,
             deleted_books_seconds: DELETED_BOOKS_SECONDS_MAX,
-            // A busy hard disk stays below the first, and a link between neighbouring regions below the second.
+            // A busy hard disk stays below the first, and a link between neighbouring regions below the
+            // second.
             slow_sync_ms: 200,
             slow_round_trip_ms: 150,
         }

@@ -129,7 +129,6 @@ impl NodeRuntime {
         let _ = late_routes.raft.set(listener::raft_routes(&groups));
         let peers =
             Arc::new(Peers::new(Arc::clone(&platform.dialer), &groups, &identity.plan, identity.node));
-        let stop = self.stop.clone();
         let traces = platform
             .span_sink
             .as_ref()
@@ -144,7 +143,7 @@ impl NodeRuntime {
             identity_store,
             peers,
             traces,
-            stop,
+            stop: self.stop.clone(),
         });
         let state = open_catalog(config, platform, &manager, dispatcher, resources).await?;
         placement::catalog_watch::update_peers(&state, &manager);

@@ -23,7 +23,8 @@ use crate::replica::Replica;
 use crate::routing::node_state::NodeState;
 use crate::status::{self, Reason};
 
-/// How long a request waits for a group to elect a leader on a fast cluster. After that it fails with `NO_LEADER`.
+/// How long a request waits for a group to elect a leader on a fast cluster. After that it fails with
+/// `NO_LEADER`.
 pub const LEADER_WAIT: Duration = Duration::from_secs(2);
 /// How long a request waits for the catalog's leader to look up a name.
 pub const LOOKUP_DEADLINE: Duration = Duration::from_secs(3);

@@ -72,7 +72,8 @@ impl Catalog {
         }
     }
 
-    /// Whether a queue of that uid is deleted and its shard has dropped it, so that its targets may forget it.
+    /// Whether a queue of that uid is deleted and its shard has dropped it, so that its targets may forget
+    /// it.
     #[must_use]
     pub fn is_dropped(&self, uid: QueueUid) -> bool {
         self.queue(uid).is_none() && self.is_deleted(uid) && !Canary::InboxOutlivesSource.is_planted()

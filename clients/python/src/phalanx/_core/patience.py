@@ -25,7 +25,7 @@ class Patience:
         return self._raised if time.monotonic() < self._raised_until else self._configured
 
     def close_timeout(self) -> float:
-        """The timeout for closing a consumer, which waits for its last settles and then for the close itself."""
+        """The timeout for closing a consumer, which waits for its last settles and then for the close."""
         return limits.CLOSE_DEADLINE_S + (self.stall_timeout() - self._configured) * 2
 
     def stream_stalled(self, address: str, timeout: float) -> status.Failure:

@@ -22,7 +22,8 @@ class Usage(NamedTuple):
     disk_mib: int
 
 
-#: Growth below this is noise, too: an allocator's arena, the connections of a few lives, a checkpoint's files.
+#: Growth below this is noise, too: an allocator's arena, the connections of a few lives, a checkpoint's
+#: files.
 NOISE = Usage(memory_mib=4, open_files=10, files=4, disk_mib=4)
 
 

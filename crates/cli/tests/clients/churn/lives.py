@@ -175,7 +175,8 @@ class Amqp10(Life, protocols.PasswordClient):
         temporary = self.connection.create_receiver(None, dynamic=True)
         self._pass(temporary, temporary.link.remote_source.address, None)
         string = f"prices/{self.name}"
-        self._pass(self.connection.create_receiver(string, options=broker_rows.Topic()), string, broker_rows.Topic())
+        subscriber = self.connection.create_receiver(string, options=broker_rows.Topic())
+        self._pass(subscriber, string, broker_rows.Topic())
 
     def _pass(self, receiver: Any, address: str, options: Any) -> None:
         with closing(self.connection.create_sender(address, name=f"to-{address}", options=options)) as sender:

@@ -1,6 +1,6 @@
-"""Objects, clients and users of all protocols come and go, while few exist at a time. The nodes must not grow.
+"""Objects, clients and users of all protocols come and go, few at a time. The nodes must not grow.
 
-`CHURN_MINUTES` sets the length. With `CHURN_RELEASED=1`, the keys that releases up to 0.3.0 lack are left out.
+`CHURN_MINUTES` sets the length. With `CHURN_RELEASED=1`, the keys that 0.3.0 lacks are left out.
 Each minute is printed as rows of a table in Markdown, which pytest shows with `-s`.
 """
 
@@ -109,7 +109,7 @@ def test_nodes_level_off_while_everything_comes_and_goes(phalanx: Path) -> None:
         for node in nodes.nodes:
             print(f"Disk of node {node}, MiB:", parts_mib(nodes.home(node) / "data"))
         problems = [f"node {node}: {what}" for node in nodes.nodes for what in growth(samples[node])]
-        problems += [f"{churn.title}: {len(churn.failures)} lives failed" for churn in churns if churn.failures]
+        problems += [f"{one.title}: {len(one.failures)} lives failed" for one in churns if one.failures]
         problems += [f"{churn.title}: too few lives" for churn in churns if churn.lived_count < MINUTES]
         assert not problems, "\n".join(problems)
 

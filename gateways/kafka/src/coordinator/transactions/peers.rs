@@ -23,8 +23,8 @@ const PROTOCOL: &str = "~kafka.coordinator";
 const QUESTIONS_MAX: usize = 256;
 /// Timeout for the coordinator's response. Later requests on the client's connection wait, too.
 const ANSWER_WAIT_MAX: Duration = Duration::from_secs(5);
-/// The same for the report on a topic that is about to be deleted. Nothing can repeat that report later, and it
-/// takes several commits, which may be slow.
+/// The same for the report on a topic that is about to be deleted. Nothing can repeat that report later, and
+/// it takes several commits, which may be slow.
 pub(in crate::coordinator) const DELETION_WAIT_MAX: Duration = Duration::from_secs(15);
 /// Delay between attempts to attach to the node's relay.
 const ATTACH_PAUSE: Duration = Duration::from_millis(200);
