@@ -127,7 +127,7 @@ pub fn quiet() -> RaftOptions {
 }
 
 impl Cluster {
-    /// Three nodes, each with a replica of every group, initialized and led.
+    /// Three nodes, each with a replica of every group, initialized, led and in step.
     pub fn start(group_count: u64, options: RaftOptions) -> Self {
         let wal_options = WalOptions {
             segment_bytes: 4 << 20,
@@ -175,7 +175,10 @@ impl Cluster {
             let first = cluster.group(1, group);
             cluster.block_on(async { first.initialize(members).await }).expect("initialize");
             cluster.put_queue(group);
+            // Two replicas are enough for that, but a test may rely on each having a vote and entries.
+            cluster.agree(group);
         }
+        cluster.flush_logs();
         cluster
     }
 
@@ -342,7 +345,8 @@ impl Cluster {
         let running = self.node(id).running.as_ref().expect("a running node");
         let wake = running.committer.wake();
         let [over, has_begun] = [(); 2].map(|()| Arc::new(AtomicBool::new(false)));
-        let (until, is_taken) = (Arc::clone(&over), Arc::clone(&has_begun));
+        let until = Arc::clone(&over);
+        let is_taken = Arc::clone(&has_begun);
         running.wal.on_pending(Arc::new(move || {
             wake();
             if !is_taken.swap(true, Ordering::AcqRel) {
