@@ -9,11 +9,20 @@ from .table import Row, Table
 
 #: So many lines of a failed row's output are repeated at the end of the run.
 SHOWN_LINES = 60
+#: The last lines of the run name each failed row with this much of its output.
+LAST_LINES = 4
+LAST_CHARACTERS_MAX = 700
 
 
 def output_of(name: str, logs: Path) -> list[str]:
     log = logs / f"{name}.log"
     return log.read_text(errors="replace").splitlines() if log.exists() else []
+
+
+def last_words(name: str, logs: Path) -> str:
+    """The end of a row's output on one line. It usually has the verdict, and the seed if there is one."""
+    lines = [line.strip() for line in output_of(name, logs) if line.strip()]
+    return " | ".join(lines[-LAST_LINES:])[-LAST_CHARACTERS_MAX:]
 
 
 def print_result(row: Row, result: Result, logs: Path) -> None:
@@ -37,6 +46,8 @@ def print_summary(table: Table, results: dict[str, Result], logs: Path, minutes:
         print(f"=== the end of {logs / name}.log", *output_of(name, logs)[-SHOWN_LINES:], sep="\n")
     passed = sum(result.verdict == Verdict.PASSED for result in results.values())
     print(f"\nrows: {passed} passed, {len(failed)} failed")
+    for name in failed:
+        print(f"failed: {name}: {last_words(name, logs)}")
     not_run = len(table.rows) - passed - len(failed)
     print(f"{not_run} of {len(table.rows)} rows NOT RUN, {minutes:.1f} minutes")
 
