@@ -4,6 +4,7 @@
 //! coordinator. A gateway with an external listener appends a second `HOST PORT`. Gateways may briefly
 //! disagree on the winner, so the coordinator fences its writes.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -23,6 +24,8 @@ const DEPARTED_MAX: usize = 256;
 const WAIT_MAX: Duration = Duration::from_secs(3);
 /// A gateway that still has no view this long after its start serves what it can alone.
 const START_MAX: Duration = Duration::from_secs(15);
+/// How long `Metadata` waits to learn of brokers that have registered since the last poll.
+const NEWCOMERS_WAIT_MAX: Duration = Duration::from_secs(1);
 /// How much later than another gateway a gateway may learn of a new coordinator.
 const VIEW_LAG_MAX: Duration = Duration::from_millis(1500);
 
@@ -63,6 +66,18 @@ pub(crate) struct Brokers {
     election: Election,
     started_at: Instant,
     view: watch::Sender<Arc<BrokerView>>,
+}
+
+impl Broker {
+    /// The broker with its address in that network; `None` if it has no listener there.
+    fn seen_from(&self, network: Network) -> Option<Self> {
+        match network {
+            Network::Internal => Some(self.clone()),
+            Network::External => {
+                self.external.clone().map(|(host, port)| Self { id: self.id, host, port, external: None })
+            }
+        }
+    }
 }
 
 impl BrokerView {
@@ -127,9 +142,7 @@ impl Brokers {
             return view;
         }
         // Omit brokers that external clients cannot reach. The others serve their partitions too.
-        let from_outside = |broker: &Broker| {
-            broker.external.clone().map(|(host, port)| Broker { id: broker.id, host, port, external: None })
-        };
+        let from_outside = |broker: &Broker| broker.seen_from(network);
         Arc::new(BrokerView {
             brokers: view.brokers.iter().filter_map(from_outside).collect(),
             coordinator: view.coordinator.as_ref().and_then(from_outside),
@@ -137,6 +150,20 @@ impl Brokers {
             departed: view.departed.iter().filter_map(from_outside).collect(),
             ..*view
         })
+    }
+
+    /// The brokers that have registered since `view` was polled. Other gateways may list them already, and
+    /// librdkafka can hang if one response lacks a broker that an earlier one had.
+    pub(crate) async fn newcomers(&self, view: &BrokerView, network: Network) -> Vec<Broker> {
+        if self.is_alone {
+            return Vec::new();
+        }
+        let Ok(Ok(names)) = timeout(NEWCOMERS_WAIT_MAX, self.election.candidates()).await else {
+            return Vec::new();
+        };
+        let registered = names.iter().filter_map(|name| parse_name(name)?.seen_from(network));
+        let unlisted = registered.filter(|broker| !view.lists(broker.id));
+        unlisted.map(|broker| (broker.id, broker)).collect::<BTreeMap<_, _>>().into_values().collect()
     }
 
     /// Whether this view lacks the other brokers only because the gateway has just started.

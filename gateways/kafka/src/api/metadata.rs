@@ -69,7 +69,10 @@ pub(crate) async fn metadata(
             }
         });
     }
-    let brokers = view.listed().map(|broker| MetadataResponseBroker {
+    let lists_all_nodes = layout.health.nodes.iter().all(|status| view.lists(status.node as i32));
+    let newcomers =
+        if lists_all_nodes { Vec::new() } else { gateway.brokers.newcomers(view, session.network).await };
+    let brokers = view.listed().chain(&newcomers).map(|broker| MetadataResponseBroker {
         node_id: broker.id,
         host: broker.host.clone(),
         port: broker.port.into(),

@@ -14,10 +14,14 @@ use crate::support::*;
 
 const ELECTION: &str = "~gateway.kafka.brokers";
 
-async fn start(native: &Client, id: i32) -> TestGateway {
+fn settings_of(id: i32) -> Settings {
     let mut settings = Settings::default();
     settings.broker_id = id;
-    let gateway = TestGateway::start(native, settings, OpenDirectory);
+    settings
+}
+
+async fn start(native: &Client, id: i32) -> TestGateway {
+    let gateway = TestGateway::start(native, settings_of(id), OpenDirectory);
     sleep(Duration::from_secs(1)).await;
     gateway
 }
@@ -119,4 +123,14 @@ async fn a_broker_serves_a_partition_that_another_leads() {
     assert_eq!(client.metadata("t", 0).await.partitions[0].leader_id, 1);
     assert_eq!(client.produce(batch(&["a"])).await, Ok(0));
     assert_eq!(client.read(0).await, log(&["a"]));
+}
+
+/// librdkafka gives up the requests to a broker that a response lacks, and waits for their answers for ever.
+#[tokio::test(start_paused = true)]
+async fn once_a_new_broker_has_listed_itself_every_other_lists_it() {
+    let (_broker, native) = start_node().await;
+    let mut to_old = start(&native, 2).await.connect();
+    let mut to_new = TestGateway::start(&native, settings_of(1), OpenDirectory).connect();
+    assert_eq!(broker_count(&mut to_new).await, 2);
+    assert_eq!(broker_count(&mut to_old).await, 2);
 }

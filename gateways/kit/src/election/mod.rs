@@ -83,6 +83,15 @@ impl Election {
         Ok(ElectionState::read(name, &info).winner.as_deref() == Some(name))
     }
 
+    /// Asks the cluster for the names of all candidates, including the absent ones.
+    ///
+    /// # Errors
+    /// If the queue cannot be read.
+    pub async fn candidates(&self) -> Result<Vec<String>, Error> {
+        let info = self.client.admin().queue_info(&self.queue).await?;
+        Ok(info.consumers.into_iter().map(|consumer| consumer.name).collect())
+    }
+
     /// Creates the queue with these settings and a single active consumer, unless it exists.
     ///
     /// # Errors
@@ -107,17 +116,28 @@ impl Election {
         report: impl FnMut(&ElectionState),
     ) {
         let mut registration = None;
+        let first_attempt = CancellationToken::new();
         let stand = async {
             let mut has_warned = false;
             loop {
-                let error = self.stay_registered(name, &mut registration).await;
+                let opened = self.register(name).await;
+                first_attempt.cancel();
+                let error = match opened.map(|consumer| registration.insert(consumer)) {
+                    Ok(consumer) => consumer.next().await.and_then(Result::err).unwrap_or(Error::Closed),
+                    Err(error) => error,
+                };
                 if !std::mem::replace(&mut has_warned, true) {
                     tracing::warn!(%error, queue = self.queue, "a gateway keeps trying to register");
                 }
                 sleep(RETRY_PAUSE).await;
             }
         };
-        shutdown.run_until_cancelled(futures::future::join(stand, self.poll(name, report))).await;
+        // Each state lists this candidate, so none is reported before the others can find it, too.
+        let watch = async {
+            first_attempt.cancelled().await;
+            self.poll(name, report).await;
+        };
+        shutdown.run_until_cancelled(futures::future::join(stand, watch)).await;
         if let Some(consumer) = registration {
             // Otherwise the cluster notices it by itself.
             let _ = timeout(RESIGN_WAIT, consumer.close()).await;
@@ -131,18 +151,9 @@ impl Election {
         self.poll("", report).await;
     }
 
-    async fn stay_registered(&self, name: &str, registration: &mut Option<Consumer>) -> Error {
-        let settings = QueueSettings { resume: Some(RESUME), ..QueueSettings::default() };
-        if let Err(error) = self.create_queue(settings).await {
-            return error;
-        }
-        let consumer = self.client.consumer(&self.queue).name(name).priority(self.is_preferred.into());
-        match consumer.window(1).open().await {
-            Ok(consumer) => {
-                registration.insert(consumer).next().await.and_then(Result::err).unwrap_or(Error::Closed)
-            }
-            Err(error) => error,
-        }
+    async fn register(&self, name: &str) -> Result<Consumer, Error> {
+        self.create_queue(QueueSettings { resume: Some(RESUME), ..QueueSettings::default() }).await?;
+        self.client.consumer(&self.queue).name(name).priority(self.is_preferred.into()).window(1).open().await
     }
 
     async fn poll(&self, name: &str, mut report: impl FnMut(&ElectionState)) {
