@@ -35,6 +35,12 @@ impl EncodedDelivery {
         self.wire.token
     }
 
+    /// Returns the message's position in its queue. See [`ReceivedMessage::sequence`].
+    #[must_use]
+    pub fn sequence(&self) -> u64 {
+        self.wire.sequence
+    }
+
     /// Returns the number of this delivery attempt, starting at 1.
     #[must_use]
     pub fn attempt(&self) -> u32 {

@@ -248,16 +248,18 @@ impl Channel {
 
     /// Sends the deliveries of the consumer whose turn it is. `false`: none has any.
     fn deliver_run(&mut self) -> bool {
-        let Some(Run { consumer_id, consumer, deliveries }) = self.consumers.next_run() else { return false };
+        let Some(Run { consumer_id, consumer, deliveries, redelivered }) = self.consumers.next_run() else {
+            return false;
+        };
         let tagged = (self.last_delivery_tag + 1..).zip(&deliveries);
         self.connection.output.send_deliveries(|buffer, frame_max| {
-            for (delivery_tag, delivery) in tagged.clone() {
+            for ((delivery_tag, delivery), redelivered) in tagged.clone().zip(&redelivered) {
                 let envelope = Envelope {
                     channel: self.number,
                     frame_max,
                     consumer_tag: &consumer.tag,
                     delivery_tag,
-                    redelivered: consumer.source.is_redelivered(delivery),
+                    redelivered: *redelivered,
                 };
                 consumer.source.write(buffer, &envelope, delivery, &consumer.queue);
             }
@@ -297,8 +299,7 @@ impl Channel {
         self.connection.gateway.metrics.delivered.inc_by(count as u64);
         self.connection
             .count(if consumer.no_ack { Event::ConsumeAutoAck } else { Event::ConsumeManualAck }, count);
-        let redelivered = deliveries.iter().filter(|one| consumer.source.is_redelivered(one));
-        self.connection.count(Event::Redelivered, redelivered.count());
+        self.connection.count(Event::Redelivered, redelivered.iter().filter(|is_set| **is_set).count());
         true
     }
 

@@ -90,6 +90,8 @@ pub(super) struct Run<'a> {
     pub(super) consumer_id: u64,
     pub(super) consumer: &'a QueueConsumer,
     pub(super) deliveries: Vec<EncodedDelivery>,
+    /// The flag of each delivery.
+    pub(super) redelivered: Vec<bool>,
 }
 
 /// What a delivery takes of its consumer's window until it is settled.
@@ -273,8 +275,10 @@ impl ConsumerSet {
                 consumer.listing.set_held(consumer.unacked_count.into());
                 self.unacked_count += deliveries.len();
             }
+            let redelivered = deliveries.iter().map(|delivery| consumer.source.pass_on(delivery)).collect();
             self.schedule(id);
-            return Some(Run { consumer_id: id, consumer: &self.consumers.get(&id)?.0, deliveries });
+            let consumer = &self.consumers.get(&id)?.0;
+            return Some(Run { consumer_id: id, consumer, deliveries, redelivered });
         }
     }
 

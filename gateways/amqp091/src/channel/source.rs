@@ -25,6 +25,8 @@ pub(super) struct DeliverySource {
     has_delayed_retry: bool,
     pub(super) can_delay_releases: bool,
     ids: Option<Arc<MessageIds>>,
+    /// The highest sequence that the consumer has been given.
+    sequence_max: u64,
 }
 
 /// Whether a client may have seen the message before. A gateway releases only what it has not passed on,
@@ -44,6 +46,7 @@ impl DeliverySource {
             has_delayed_retry: delay.is_some(),
             can_delay_releases,
             ids: ids.ok().and_then(Result::ok),
+            sequence_max: 0,
         }
     }
 
@@ -53,8 +56,14 @@ impl DeliverySource {
         if self.is_quorum && has_returned { retries::count(&delivery.decode().message) } else { 0 }
     }
 
-    pub(super) fn is_redelivered(&self, delivery: &EncodedDelivery) -> bool {
-        is_redelivered(delivery.attempt(), delivery.redelivery(), self.retry_count(delivery))
+    /// Notes a consumer's next delivery, and returns its flag `redelivered`.
+    ///
+    /// A message that a gateway has released for another consumer was never seen, but may have been overtaken
+    /// meanwhile. Then it gets the flag, because in RabbitMQ only flagged messages come out of order.
+    pub(super) fn pass_on(&mut self, delivery: &EncodedDelivery) -> bool {
+        let is_overtaken = delivery.redelivery().is_some() && delivery.sequence() < self.sequence_max;
+        self.sequence_max = self.sequence_max.max(delivery.sequence());
+        is_overtaken || is_redelivered(delivery.attempt(), delivery.redelivery(), self.retry_count(delivery))
     }
 
     /// Appends the frames of a delivery.

@@ -63,6 +63,19 @@ async fn a_busy_channel_keeps_no_messages_from_others_and_starves_no_queue() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_message_that_was_overtaken_while_another_channel_held_it_back_is_redelivered() {
+    let (fixture, mut busy) = Fixture::with_queue(&["held"]).await;
+    let mut idle = fixture.gateway.connect().await;
+    busy.fill("other", &["a", "b"]).await;
+    busy.qos(1, true).await;
+    busy.consume("q").await;
+    busy.deliveries(1).await;
+    busy.consume("other").await;
+    idle.consume("other").await;
+    assert_eq!(idle.deliveries(2).await, ["b", "a*"]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_requeued_message_keeps_its_place_and_a_rejected_one_is_gone() {
     let (_fixture, mut client) = Fixture::with_queue(&["a", "b", "c"]).await;
     client.qos(2, false).await;
