@@ -383,6 +383,20 @@ async fn tags_and_permissions_are_read_back_as_written() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_records_of_natively_deleted_users_do_not_pile_up() {
+    let fixture = Fixture::start().await;
+    let admin = fixture.broker.client().await.unwrap().admin();
+    fixture.call(r#"201 PUT users/ann {"tags":"monitoring"}"#).await;
+    for number in 0..300 {
+        fixture.call(&format!(r#"201 PUT users/job-{number} {{"tags":"monitoring"}}"#)).await;
+        admin.delete_access(&format!("user:job-{number}")).await.unwrap();
+    }
+    assert_eq!(fixture.call("200 GET users/ann").await["tags"], json!(["monitoring"]));
+    let records = fixture.api.gateway.topology().user_records().users().await.unwrap();
+    assert_eq!((records.len(), records.contains_key("ann")), (1 + 256, true));
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_import_says_what_a_user_lacks() {
     let fixture = Fixture::start().await;
     let document = json!({

@@ -97,6 +97,8 @@ impl Users {
             let record = records.remove(&name).unwrap_or_default();
             users.insert(name.clone(), User { name, access, record });
         }
+        // Whoever adds a record lists the users first, so the records cannot pile up.
+        self.records.delete_orphans(records.len(), &self.admin).await?;
         Ok(users)
     }
 

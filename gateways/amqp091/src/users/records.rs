@@ -1,9 +1,10 @@
 //! The JSON records that accompany access entries. Fields are only ever added.
 
-use std::collections::HashMap;
+use std::cmp::Reverse;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
-use phalanx_client::{Error, Records};
+use phalanx_client::{Admin, Error, Records};
 use phalanx_gateway::FeatureLevel;
 use serde::{Deserialize, Serialize};
 
@@ -14,6 +15,8 @@ pub(crate) const USER_RECORDS_LEVEL: u32 = 9;
 /// The record kind. Because of its prefix, only gateways and administrators can read it.
 pub(super) const KIND: &str = "~gateway.secret.amqp";
 pub(super) const USER_PREFIX: &str = "user/";
+/// The newest records without a user stay, because a user's record is written before its access entry.
+const ORPHANS_KEPT: usize = 256;
 
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct UserRecord {
@@ -45,6 +48,27 @@ impl UserRecords {
             ))
         });
         Ok(decoded.collect())
+    }
+
+    /// Deletes the records of users that were deleted without this gateway, such as by `phalanx access
+    /// delete`. `orphan_count` is how many records an earlier listing found without a user.
+    pub(crate) async fn delete_orphans(&self, orphan_count: usize, admin: &Admin) -> Result<(), Error> {
+        if orphan_count <= ORPHANS_KEPT {
+            return Ok(());
+        }
+        // In this order, a user that is created meanwhile does not look deleted.
+        let mut records = self.records.list(KIND, USER_PREFIX).await?;
+        let entries = admin.access_list().await?;
+        let users: HashSet<&str> = entries.iter().filter_map(|one| one.name.strip_prefix("user:")).collect();
+        records.retain(|record| record.key.strip_prefix(USER_PREFIX).is_some_and(|one| !users.contains(one)));
+        records.sort_unstable_by_key(|record| Reverse(record.version));
+        for record in records.iter().skip(ORPHANS_KEPT).take(ORPHANS_KEPT) {
+            match self.records.delete(KIND, &record.key, Some(record.version)).await {
+                Ok(()) | Err(Error::VersionMismatch { .. }) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
     }
 
     /// An empty record is deleted.
