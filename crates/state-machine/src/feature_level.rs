@@ -169,6 +169,7 @@ pub const LOG_SUMMARIES_LEVEL: u32 = 11;
 
 /// A deletion first delivers what is leaving the queue, and targets forget the sources that were deleted.
 pub const FINISHED_TRANSFERS_LEVEL: u32 = 11;
-/// Producers, group states, changed headers and schedules count in full against the nodes' memory. Leaders
-/// have idle producers and the remains of deleted queues forgotten, and so does the catalog removed nodes.
+/// Producers, consumers, group states, changed headers and schedules count in full against the nodes' memory.
+/// Old settle results expire. Leaders have idle producers and the remains of deleted queues forgotten, and so
+/// does the catalog removed nodes.
 pub const FORGETTING_LEVEL: u32 = 11;

@@ -104,6 +104,10 @@ pub const SETTLE_STEPS_MAX: usize = 4 * 1024 * 1024;
 pub const IN_FLIGHT_TOKENS_MAX: usize = 65_536;
 /// Settle results remembered for each consumer, at least.
 pub const SETTLE_RESULTS_MIN: usize = 65_536;
+/// How long those results are remembered, at least, ms. It outlasts the retries of all clients and gateways.
+pub const SETTLE_RESULTS_KEPT_MS: u64 = 600_000;
+/// What a consumer counts without its name and its settle results, bytes: about its memory.
+pub const CONSUMER_BYTES: u64 = 768;
 
 /// Tokens reserved for each queue. A queue that uses more goes on into those of the next uid: then only a
 /// later queue of the same name with that very uid could give them again.

@@ -34,7 +34,7 @@ const IDLE_STEP_DIVISOR: u64 = 16;
 pub struct IdMemory {
     /// Remembered ids, and the group states and changed headers beyond their queues' allowances.
     pub id_bytes: u64,
-    /// The group states and changed headers within those allowances, and schedules.
+    /// The group states and changed headers within those allowances, schedules, and consumers.
     pub state_bytes: u64,
     /// Producers of both kinds.
     pub producer_bytes: u64,

@@ -110,6 +110,8 @@ fn translate_consumer(mut row: ConsumerRow) -> ConsumerRow {
         confirmed_through: None,
         returns_last: false,
         owned_groups: Vec::new(),
+        results_expiring_below: 0,
+        results_expire_ms: 0,
         credit: None,
         ..row
     }

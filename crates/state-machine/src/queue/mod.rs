@@ -285,6 +285,7 @@ impl Queue {
         let expiry = self.first_expiry().map(|(due, _)| due);
         let consumer = self.consumers.first_due().map(|(due, _)| due);
         let trial = self.consumers.first_trial_end_ms();
+        let results = self.consumers.first_results_expiry_ms();
         let at_once = self.is_untrimmed()
             || self.has_releasable()
             || self.is_overfull()
@@ -296,7 +297,7 @@ impl Queue {
             || self.lacks_expiry_timer();
         let own =
             [self.forget_due_ms(0), self.retain_due_ms(), self.idle_expiry_due_ms(), at_once.then_some(0)];
-        let first = [lease, delay, expiry, consumer, trial].into_iter().chain(own).flatten().min();
+        let first = [lease, delay, expiry, consumer, trial, results].into_iter().chain(own).flatten().min();
         let Some((hold_ms, _)) = self.consumers.first_hold_deadline() else { return first };
         Some(first.map_or(hold_ms, |first| first.min(hold_ms)))
     }

@@ -1,5 +1,6 @@
 //! Memory quotas for what a queue keeps in addition to its messages: remembered ids, group states, changed
-//! headers and schedules. Producers have their own rules in [`super::producers`].
+//! headers and schedules. Producers have their own rules in [`super::producers`]. Consumers count against the
+//! node too, but have no quota, because they are what drains a queue.
 //!
 //! Each kind has a separate quota, so that a day's deduplication ids never block a receive. A kind has an
 //! *allowance* that does not depend on the queue's size. Beyond it, `bytes_max` is the bound. A replica
@@ -97,7 +98,7 @@ impl Queue {
             self.group_states.memory_bytes() + self.messages.header_changes_bytes() + self.schedules.bytes();
         IdMemory {
             id_bytes: self.idempotency.bytes() + excess_bytes,
-            state_bytes: all_state_bytes - excess_bytes,
+            state_bytes: all_state_bytes - excess_bytes + self.consumers.memory_bytes(),
             producer_bytes: self.producer_bytes(),
         }
     }

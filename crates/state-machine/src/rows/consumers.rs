@@ -98,6 +98,12 @@ pub struct ConsumerRow {
     /// Hashes of the keys of the groups that stay with it, oldest first.
     #[prost(fixed64, repeated, tag = "62")]
     pub owned_groups: Vec<u64>,
+    /// The segments of its settle results below this number expire at `results_expire_ms`.
+    #[prost(uint64, tag = "70")]
+    pub results_expiring_below: u64,
+    /// Machine time; 0 = no segment expires.
+    #[prost(uint64, tag = "71")]
+    pub results_expire_ms: TimestampMs,
 }
 
 /// The hold of a consumer on an ordering group. Stored.

@@ -35,6 +35,7 @@ pub(crate) fn shifted(table: Table, value: &Bytes, by_ms: i64) -> Result<Bytes, 
         Table::RecordProducers => change(value, |row: &mut RecordProducerRow| shift(&mut row.active_ms)),
         Table::Consumers => change(value, |row: &mut ConsumerRow| {
             shift(&mut row.until_ms);
+            shift(&mut row.results_expire_ms);
             row.hold.iter_mut().for_each(|hold| shift(&mut hold.deadline_ms));
         }),
         Table::Dedup | Table::SendRequests | Table::ReceiveRequests => {

@@ -10,7 +10,8 @@ use std::iter::Peekable;
 use crate::books::EndReason;
 use crate::command::{AckOrder, GroupMode, LateAck, Settle, SettleAction, SettleItem, TokenRange};
 use crate::feature_level::{
-    ENDS_LEVEL, FAILED_PARKS_LEVEL, GATEWAY_OPTIONS_LEVEL, GROUP_MODES_LEVEL, HOLDS_LEVEL, LOST_BODIES_LEVEL,
+    ENDS_LEVEL, FAILED_PARKS_LEVEL, FORGETTING_LEVEL, GATEWAY_OPTIONS_LEVEL, GROUP_MODES_LEVEL, HOLDS_LEVEL,
+    LOST_BODIES_LEVEL,
 };
 use crate::ids::{TimestampMs, Token};
 use crate::limits::{
@@ -99,6 +100,9 @@ impl Queue {
                 let tokens = self.live_up_to(context, number, item.up_to, &mut steps);
                 self.settle_all(context, how, tokens.into_iter(), &mut outcomes);
             }
+        }
+        if let Some(number) = number.filter(|_| context.level >= FORGETTING_LEVEL) {
+            self.consumers.mark_results(number, context.now_ms);
         }
         Reply::Settled { outcomes }
     }

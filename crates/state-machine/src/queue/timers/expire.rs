@@ -34,6 +34,7 @@ impl Queue {
     ) {
         self.end_leftovers(context, budget);
         self.consumers.end_trials(context.now_ms, budget);
+        self.consumers.expire_results(context.now_ms, budget);
         *budget = self.revise(context.now_ms, *budget);
         while *budget > 0 {
             let Some(due) = self.first_due(context.now()) else {

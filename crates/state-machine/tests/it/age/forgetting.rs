@@ -1,17 +1,21 @@
 //! What a shard forgets and what it keeps, and the limits that only an old or a large cluster reaches.
 
 use phalanx_state_machine::command::{
-    AppendBatch, CommandKind, DropQueue, Forget, HandOver, HandOverStep, HeldState, Hold, HoldAction, Marker,
-    NewMessage, PutQueue, PutSchedule, QueueKind, Receive, Transaction,
+    AppendBatch, Attach, CommandKind, DropQueue, Forget, HandOver, HandOverStep, HeldState, Hold, HoldAction,
+    Marker, NewMessage, PutQueue, PutSchedule, QueueKind, Receive, Send, Settle, SettleAction, SettleItem,
+    Tick, TokenRange, Transaction,
 };
 use phalanx_state_machine::feature_level::FORGETTING_LEVEL;
 use phalanx_state_machine::invariants;
-use phalanx_state_machine::limits::{CONTINUATION_WAIT_MS, TOMBSTONE_KEPT_MIN_MS, TOMBSTONES_MAX};
+use phalanx_state_machine::limits::{
+    CONTINUATION_WAIT_MS, SETTLE_RESULTS_KEPT_MS, TOMBSTONE_KEPT_MIN_MS, TOMBSTONES_MAX,
+};
 use phalanx_state_machine::machine::MachineKind;
 use phalanx_state_machine::reply::{Rejection, Reply};
 
-use super::calls::{append, batch, produce};
+use super::calls::{append, batch, message, produce};
 use crate::support::{Driver, Rows, entry, id};
+use crate::targets::reload;
 
 const KIND: MachineKind = MachineKind::Shard(1);
 const QUEUE: u64 = 1;
@@ -186,6 +190,59 @@ fn small_group_states_and_schedules_count_against_the_node() {
             }
         }
         assert_eq!(driver.machine.id_memory_bytes() / 10_000, if is_bounded { 2 } else { 4 });
+    }
+}
+
+#[test]
+fn the_settle_results_of_a_lasting_consumer_count_against_the_node_and_expire() {
+    for (level, expires) in [(FORGETTING_LEVEL - 1, false), (FORGETTING_LEVEL, true)] {
+        let mut driver = shard(level);
+        let consumer = id(1);
+        let attach = Attach {
+            uid: QUEUE,
+            consumer,
+            incarnation: 1,
+            window_messages: 1_000,
+            window_bytes: u64::MAX,
+            ..Attach::default()
+        };
+        driver.one(CommandKind::Attach(attach));
+        // Returns how many tokens were in flight or are remembered.
+        let ack = |driver: &mut Driver| {
+            let tokens = vec![TokenRange { first: 0, last: u64::MAX }];
+            let items =
+                vec![SettleItem { action: SettleAction::Ack.into(), tokens, ..SettleItem::default() }];
+            match driver.one(CommandKind::Settle(Settle { uid: QUEUE, consumer, items })) {
+                Reply::Settled { outcomes } => outcomes.len(),
+                other => panic!("{other:?}"),
+            }
+        };
+        for _ in 0..20 {
+            driver.one(CommandKind::Send(Send {
+                uid: QUEUE,
+                messages: vec![message(""); 1_000],
+                ..Send::default()
+            }));
+            ack(&mut driver);
+        }
+        let counted_bytes = driver.machine.id_memory_bytes();
+        assert_eq!(counted_bytes >= 20_000 * 8, expires, "{counted_bytes}");
+
+        let mut rows = Rows::default();
+        let mut remembered_after = |span_ms| {
+            driver.now_ms += span_ms;
+            if driver.machine.next_due_ms().is_some_and(|due_ms| due_ms <= driver.now_ms) {
+                driver.one(CommandKind::Tick(Tick {}));
+            }
+            invariants::check(&driver.machine).unwrap();
+            reload(&mut driver, &mut rows, KIND);
+            ack(&mut driver)
+        };
+        assert_eq!(remembered_after(SETTLE_RESULTS_KEPT_MS - 1), 20_000);
+        remembered_after(1);
+        assert_eq!(remembered_after(SETTLE_RESULTS_KEPT_MS), if expires { 20_000 % 2_048 } else { 20_000 });
+        assert!(driver.machine.id_memory_bytes() < 16 * 1024);
+        assert_eq!(driver.machine.next_due_ms(), None);
     }
 }
 

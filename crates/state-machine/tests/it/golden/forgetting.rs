@@ -3,11 +3,12 @@
 use phalanx_state_machine::command::{
     Command, CommandKind, Forget, JournalChange, JournalForget, JournalStep,
 };
-use phalanx_state_machine::rows::TombstoneRow;
+use phalanx_state_machine::rows::{ConsumerRow, TombstoneRow};
 
 use super::check;
 
-pub const NAMES: [&str; 3] = ["command-forget", "live-move-journal-forget", "row-tombstone"];
+pub const NAMES: [&str; 4] =
+    ["command-forget", "live-move-journal-forget", "row-consumer-expiring", "row-tombstone"];
 
 #[test]
 fn golden_forgetting() {
@@ -15,5 +16,7 @@ fn golden_forgetting() {
     check("command-forget", &Command::from(CommandKind::Forget(forget)));
     let change = JournalChange::ForgetProducers(JournalForget { uid: 3, idle_ms: 4, count_max: 5 });
     check("live-move-journal-forget", &JournalStep { change: Some(change) });
+    let expiring = ConsumerRow { results_expiring_below: 7, results_expire_ms: 8, ..ConsumerRow::default() };
+    check("row-consumer-expiring", &expiring);
     check("row-tombstone", &TombstoneRow { dropped_ms: 6 });
 }

@@ -43,6 +43,9 @@ impl Consumers {
             expected.selecting += u32::from(consumer.is_selecting());
             expected.due.extend(consumer.due_ms().map(|due| (due, *number)));
             expected.trials.extend(consumer.is_on_trial().then_some((consumer.trial_until_ms, *number)));
+            let expires_ms = consumer.settle_results.expires_ms;
+            expected.results_expiries.extend((expires_ms != 0).then_some((expires_ms, *number)));
+            expected.memory_bytes += u64::from(consumer.memory_bytes());
             if consumer.is_on_trial() && consumer.suspects == 0 {
                 return Err(format!("{who} is on trial without a suspect"));
             }
@@ -58,6 +61,8 @@ impl Consumers {
             && *expected.claims == *self.claims
             && expected.due == self.due
             && *expected.trials == *self.trials
+            && *expected.results_expiries == *self.results_expiries
+            && expected.memory_bytes == self.memory_bytes
             && expected.attached == self.attached
             && self.by_id.len() == self.by_number.len();
         if !same {

@@ -7,6 +7,7 @@ use super::settle_results::SettleResults;
 use crate::command::GroupMode;
 use crate::digest::{self, words_if_used};
 use crate::ids::{Id128, Sequence, TimestampMs, Token};
+use crate::limits::CONSUMER_BYTES;
 use crate::queue::commands::restarts::Claim;
 use crate::queue::store::messages::Rank;
 use crate::rows::{CreditRow, HoldRow};
@@ -109,6 +110,8 @@ pub(in crate::queue) struct Consumer {
     pub(super) counted_unary_leases: u32,
     /// The value of [`Self::retired_leases`] at the last refresh.
     pub(super) counted_retired_leases: u32,
+    /// The value of [`Self::memory_bytes`] at the last refresh.
+    pub(super) counted_bytes: u32,
     /// The value of [`Self::is_selecting`] at the last refresh.
     pub(super) counted_selecting: bool,
     /// The consumer's last contribution to the digest.
@@ -159,12 +162,18 @@ impl Consumer {
             indexed_claim: None,
             counted_unary_leases: 0,
             counted_retired_leases: 0,
+            counted_bytes: 0,
             counted_selecting: false,
             hash: 0,
             touched: false,
             dirty: false,
             written: false,
         }
+    }
+
+    /// The memory that it counts against the node, bytes.
+    pub(super) fn memory_bytes(&self) -> u32 {
+        (CONSUMER_BYTES + self.name.len() as u64 + self.settle_results.counted_bytes()) as u32
     }
 
     pub(in crate::queue) fn attached(&self) -> bool {
@@ -335,6 +344,7 @@ impl Consumer {
             group_window,
             resume_min_ms,
         } = self.options;
+        let mark = [self.settle_results.expiring_below, self.settle_results.expires_ms];
         let receipts = self.confirmed_through.map_or(0, |token| token.wrapping_add(1));
         let groups = words_if_used(177, &[u64::from(group_window), receipts, resume_min_ms]);
         let standing = words_if_used(240, &[u64::from(retired), u64::from(negative_priority)]);
@@ -355,6 +365,7 @@ impl Consumer {
             ^ words_if_used(71, &trial)
             ^ words_if_used(91, &options))
         .wrapping_add(self.settle_results.hash_sum)
+        .wrapping_add(words_if_used(860, &mark))
         .wrapping_add(self.owned_groups.hash_sum)
         .wrapping_add(words_if_used(821, &[self.group_mode as u64, u64::from(self.returns_last)]))
     }

@@ -85,6 +85,8 @@ impl Consumers {
         consumer.settle_results.first_segment = row.settle_results_first;
         consumer.settle_results.clean_below = row.settle_results_first;
         consumer.settle_results.rows = row.settle_results_first..row.settle_results_first;
+        consumer.settle_results.expiring_below = row.results_expiring_below;
+        consumer.settle_results.expires_ms = row.results_expire_ms;
         self.put(number, consumer);
         Ok(self.load_owned(number, &row.owned_groups)?)
     }

@@ -72,6 +72,10 @@ pub(in crate::queue) struct Consumers {
     due: BTreeSet<(TimestampMs, u64)>,
     /// The consumers that are trying a suspected poison message, by the end of their trial.
     trials: Lazy<BTreeSet<(TimestampMs, u64)>>,
+    /// The consumers whose settle results have a mark, by the time at which it expires.
+    results_expiries: Lazy<BTreeSet<(TimestampMs, u64)>>,
+    /// Sum of [`Consumer::counted_bytes`].
+    memory_bytes: u64,
     /// The in-flight limit for the next trial; 0 means 1. See `delivery::suspects`.
     slow_start: u32,
     /// The number of consumers with [`Consumer::counted_selecting`].
@@ -117,6 +121,8 @@ impl Consumers {
             claims: Lazy::default(),
             due: BTreeSet::new(),
             trials: Lazy::default(),
+            results_expiries: Lazy::default(),
+            memory_bytes: 0,
             slow_start: 0,
             selecting: 0,
             to_wake: Vec::new(),
@@ -141,6 +147,11 @@ impl Consumers {
 
     pub(in crate::queue) fn len(&self) -> usize {
         self.by_number.len()
+    }
+
+    /// The memory that the consumers and their settle results count against the node, bytes.
+    pub(in crate::queue) fn memory_bytes(&self) -> u64 {
+        self.memory_bytes
     }
 
     pub(in crate::queue) fn attached_count(&self) -> usize {
@@ -193,6 +204,9 @@ impl Consumers {
         }
         if consumer.is_on_trial() {
             self.trials.insert((consumer.trial_until_ms, number));
+        }
+        if consumer.settle_results.expires_ms != 0 {
+            self.results_expiries.insert((consumer.settle_results.expires_ms, number));
         }
         if consumer.options.exclusive {
             self.exclusive = Some(number);
@@ -340,6 +354,10 @@ impl Consumers {
         self.unary_leases -= u64::from(consumer.counted_unary_leases);
         self.retired_leases -= u64::from(consumer.counted_retired_leases);
         self.selecting -= u32::from(consumer.counted_selecting);
+        self.memory_bytes -= u64::from(consumer.counted_bytes);
+        if consumer.settle_results.expires_ms != 0 {
+            self.results_expiries.remove(&(consumer.settle_results.expires_ms, number));
+        }
         self.exclusive.take_if(|exclusive| *exclusive == number);
         self.hash_sum = self.hash_sum.wrapping_sub(consumer.hash);
         match consumer.due_ms() {
@@ -367,6 +385,9 @@ impl Consumers {
         while let Some(number) = self.stale.pop() {
             let Some(consumer) = self.by_number.get_mut(&number) else { continue };
             consumer.stale = false;
+            self.memory_bytes -= u64::from(consumer.counted_bytes);
+            consumer.counted_bytes = consumer.memory_bytes();
+            self.memory_bytes += u64::from(consumer.counted_bytes);
             self.unary_leases = consumer.recount_in(self.unary_leases);
             consumer.counted_unary_leases = consumer.unary_leases();
             self.retired_leases = consumer.recount_retired_in(self.retired_leases);

@@ -31,6 +31,7 @@ impl Consumers {
             self.attached = Default::default();
             self.due = Default::default();
             self.trials = Default::default();
+            self.results_expiries = Default::default();
             [&mut self.to_wake, &mut self.stale, &mut self.touched].into_iter().for_each(Vec::shrink_to_fit);
         }
     }
@@ -59,6 +60,8 @@ impl Consumer {
             lease_ms: self.lease_ms,
             last_token: self.last_token,
             settle_results_first: self.settle_results.first_segment,
+            results_expiring_below: self.settle_results.expiring_below,
+            results_expire_ms: self.settle_results.expires_ms,
             priority: self.priority,
             join_order: self.join_order,
             auto_ack: self.auto_ack,

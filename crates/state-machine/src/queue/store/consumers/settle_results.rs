@@ -3,12 +3,16 @@
 //! Each consumer has its own list. It is split into segments in the order of settling, and each segment is
 //! sorted by token. The oldest segment is evicted as a whole, so between 65,536 and 67,584 results are
 //! remembered. Each segment is one checkpoint row, and only the newest one changes.
+//!
+//! Full segments also expire, or every lasting consumer would keep half a mebibyte. Results have no times of
+//! their own: a *mark* says which segments were full when it was set, and when those expire.
 
 use std::collections::VecDeque;
 
+use super::Consumers;
 use crate::digest;
-use crate::ids::Token;
-use crate::limits::SETTLE_RESULTS_MIN;
+use crate::ids::{TimestampMs, Token};
+use crate::limits::{SETTLE_RESULTS_KEPT_MS, SETTLE_RESULTS_MIN};
 use crate::reply::SettleResult;
 
 /// The number of results in a segment. Its row stays under 32 KiB even with the largest tokens.
@@ -43,6 +47,10 @@ pub(in crate::queue) struct SettleResults {
     pub(super) segments: VecDeque<Vec<u64>>,
     /// The number of the oldest segment.
     pub(super) first_segment: u64,
+    /// The mark: the segments below this number expire at `expires_ms`.
+    pub(super) expiring_below: u64,
+    /// 0 without a mark.
+    pub(super) expires_ms: TimestampMs,
     /// The highest token with a result. Tokens are mostly settled in order, and a range above this needs no
     /// search.
     token_max: Token,
@@ -60,10 +68,7 @@ impl SettleResults {
         if self.segments.back().is_none_or(|segment| segment.len() >= RESULTS_PER_SEGMENT) {
             self.segments.push_back(Vec::new());
             if self.segments.len() > SEGMENTS_MAX {
-                for word in self.segments.pop_front().unwrap_or_default() {
-                    self.hash_sum = self.hash_sum.wrapping_sub(digest::mix(consumer ^ 3, word));
-                }
-                self.first_segment += 1;
+                self.evict_oldest(consumer);
             }
         }
         let newest = self.first_segment + self.segments.len() as u64 - 1;
@@ -78,6 +83,21 @@ impl SettleResults {
         }
         self.token_max = self.token_max.max(token);
         self.hash_sum = self.hash_sum.wrapping_add(digest::mix(consumer ^ 3, word));
+    }
+
+    fn evict_oldest(&mut self, consumer: u64) {
+        for word in self.segments.pop_front().unwrap_or_default() {
+            self.hash_sum = self.hash_sum.wrapping_sub(digest::mix(consumer ^ 3, word));
+        }
+        self.first_segment += 1;
+    }
+
+    /// The memory that counts against the node, bytes. Full segments count only while they have a mark: those
+    /// from before an upgrade must not block the sends that would lead to one.
+    pub(super) fn counted_bytes(&self) -> u64 {
+        let full_count = if self.expires_ms == 0 { 0 } else { self.segments.len().saturating_sub(1) };
+        let count = full_count * RESULTS_PER_SEGMENT + self.segments.back().map_or(0, Vec::len);
+        (count * size_of::<u64>()) as u64
     }
 
     /// Appends a segment from a checkpoint.
@@ -122,6 +142,43 @@ impl SettleResults {
             .iter()
             .flatten()
             .fold(0, |sum: u64, word| sum.wrapping_add(digest::mix(consumer ^ 3, *word)))
+    }
+}
+
+impl Consumers {
+    /// When the first settle results expire.
+    pub(in crate::queue) fn first_results_expiry_ms(&self) -> Option<TimestampMs> {
+        self.results_expiries.if_allocated()?.first().map(|(expires_ms, _)| *expires_ms)
+    }
+
+    /// Sets a mark for a consumer's full segments, unless it has a mark or no such segment.
+    pub(in crate::queue) fn mark_results(&mut self, number: u64, now_ms: TimestampMs) {
+        let results = self.get(number).map(|consumer| &consumer.settle_results);
+        if results.is_some_and(|results| results.expires_ms == 0 && results.segments.len() > 1)
+            && let Some(consumer) = self.touch(number)
+        {
+            let results = &mut consumer.settle_results;
+            let expires_ms = now_ms.saturating_add(SETTLE_RESULTS_KEPT_MS);
+            results.expiring_below = results.first_segment + results.segments.len() as u64 - 1;
+            results.expires_ms = expires_ms;
+            self.results_expiries.insert((expires_ms, number));
+        }
+    }
+
+    /// Evicts the expired segments of at most `budget` consumers, and marks those that have filled since.
+    pub(in crate::queue) fn expire_results(&mut self, now_ms: TimestampMs, budget: &mut usize) {
+        while *budget > 0 && self.first_results_expiry_ms().is_some_and(|first_ms| first_ms <= now_ms) {
+            *budget -= 1;
+            let Some((_, number)) = self.results_expiries.pop_first() else { return };
+            let Some(consumer) = self.touch(number) else { continue };
+            let results = &mut consumer.settle_results;
+            while results.first_segment < results.expiring_below && results.segments.len() > 1 {
+                results.evict_oldest(number);
+            }
+            results.expiring_below = 0;
+            results.expires_ms = 0;
+            self.mark_results(number, now_ms);
+        }
     }
 }
 
