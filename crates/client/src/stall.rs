@@ -77,7 +77,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn each_stall_doubles_the_timeout_up_to_a_limit_and_for_a_while() {
-        let (backoff, base) = (StallBackoff::default(), Duration::from_secs(3));
+        let backoff = StallBackoff::default();
+        let base = Duration::from_secs(3);
         let stall = |factor: u32| {
             backoff.record(base * factor, base);
             backoff.factor()

@@ -33,13 +33,13 @@ struct State {
     revoked: Option<(Vote, Revocation)>,
     /// When this replica first granted a pre-vote since its own last attempt.
     promised_at: Option<Instant>,
-    backed: Option<Backed>,
+    backed: Option<BackedCandidate>,
     /// Cancelled and replaced when this replica gives up a leadership.
     given_up: CancellationToken,
 }
 
 /// The candidate that got this replica's latest vote.
-struct Backed {
+struct BackedCandidate {
     candidate: ReplicaId,
     /// The number of terms in a row in which it got the vote, without a leader between them.
     term_count: u32,
@@ -112,7 +112,7 @@ impl Lease {
         let backed = &mut self.state.lock().backed;
         let earlier = backed.take().filter(|earlier| earlier.candidate == candidate && !previous.committed);
         let term_count = earlier.map_or(0, |earlier| earlier.term_count) + 1;
-        *backed = Some(Backed { candidate, term_count, at: Instant::now() });
+        *backed = Some(BackedCandidate { candidate, term_count, at: Instant::now() });
     }
 
     /// Whether `candidate` has had this replica's vote in several terms in a row, the last one `within` this

@@ -27,7 +27,7 @@ use crate::idle_timer::tick_after;
 use crate::pace::Pace;
 use crate::standby::NO_REPLICA;
 use crate::types::{Types, Vote, log_id, vote};
-use schedule::{Schedule, Situation, Turn};
+use schedule::{Schedule, TimerInputs, Turn};
 
 /// How long a leader stays in office after its lease has ended. No other replica can serve before it has won
 /// an election, so giving up at once would only close every stream for a brief loss of the quorum.
@@ -108,7 +108,7 @@ async fn follow(group: &Group, schedule: &mut Schedule) -> Result<Instant, Stopp
         return Ok(tick_after(group.options().election_max));
     };
     let promised_at = group.lease.promised_at(heard_at);
-    let due = schedule.due(&Situation { heard_at, revocation, promised_at, turn, pace });
+    let due = schedule.due(&TimerInputs { heard_at, revocation, promised_at, turn, pace });
     if now < due {
         return Ok(due);
     }
@@ -119,7 +119,7 @@ async fn follow(group: &Group, schedule: &mut Schedule) -> Result<Instant, Stopp
         group.raft().handle_transfer_leader(TransferLeaderRequest::new(seen.vote, NO_REPLICA, None)).await?;
     // Without a majority that has lost its leader too, a pre-vote does not even change the term.
     group.raft().trigger().elect(true).await?;
-    Ok(schedule.due(&Situation { heard_at, revocation, promised_at: None, turn, pace }))
+    Ok(schedule.due(&TimerInputs { heard_at, revocation, promised_at: None, turn, pace }))
 }
 
 /// This replica's place among the voters that may succeed `leader`. It differs between groups, so that the

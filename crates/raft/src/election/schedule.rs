@@ -33,7 +33,7 @@ pub(super) struct Turn {
 
 /// What [`Schedule::due`] depends on, beside the replica's own past.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Situation {
+pub(super) struct TimerInputs {
     /// When the present leader was last heard.
     pub heard_at: Option<Instant>,
     pub revocation: Option<Revocation>,
@@ -129,8 +129,8 @@ impl Schedule {
     }
 
     /// When the replica should ask for pre-votes next.
-    pub(super) fn due(&self, situation: &Situation) -> Instant {
-        let Situation { heard_at, revocation, promised_at, turn, pace } = *situation;
+    pub(super) fn due(&self, inputs: &TimerInputs) -> Instant {
+        let TimerInputs { heard_at, revocation, promised_at, turn, pace } = *inputs;
         if turn.is_only_voter && heard_at.is_none() && self.attempted_at.is_none() {
             return self.voted_at;
         }
@@ -172,9 +172,9 @@ mod tests {
     const FAST: Pace = Pace { round_trip: Duration::ZERO, sync: Duration::ZERO };
     const SLOW: Pace = Pace { round_trip: Duration::from_millis(400), sync: Duration::from_secs(2) };
 
-    fn situation(place: u32, pace: Pace) -> Situation {
+    fn inputs(place: u32, pace: Pace) -> TimerInputs {
         let turn = Turn { place, count: 2, is_only_voter: false };
-        Situation { heard_at: None, revocation: None, promised_at: None, turn, pace }
+        TimerInputs { heard_at: None, revocation: None, promised_at: None, turn, pace }
     }
 
     fn follower(now: Instant) -> Schedule {
@@ -188,8 +188,7 @@ mod tests {
     fn a_silent_leader_is_waited_for_longer_only_on_long_links() {
         let now = Instant::now();
         let wait_ms = |place, pace| {
-            (follower(now).due(&Situation { heard_at: Some(now), ..situation(place, pace) }) - now)
-                .as_millis()
+            (follower(now).due(&TimerInputs { heard_at: Some(now), ..inputs(place, pace) }) - now).as_millis()
         };
         assert_eq!([wait_ms(0, FAST), wait_ms(1, FAST)], [800, 1_000]);
         assert_eq!(wait_ms(0, Pace { sync: SLOW.sync, ..FAST }), 800);
@@ -202,12 +201,12 @@ mod tests {
         let revocation = Revocation { at: now, stagger: Some(Duration::from_millis(5)) };
         let mut schedule = follower(now);
         schedule.note_revocation(1, revocation.stagger);
-        let dead = Situation { heard_at: Some(now), revocation: Some(revocation), ..situation(0, SLOW) };
+        let dead = TimerInputs { heard_at: Some(now), revocation: Some(revocation), ..inputs(0, SLOW) };
         assert_eq!(schedule.due(&dead), now);
-        let promised = Situation { promised_at: Some(now), ..dead };
+        let promised = TimerInputs { promised_at: Some(now), ..dead };
         assert_eq!(schedule.due(&promised), now + SLOW.round(), "the other candidate is syncing its vote");
         (0..HURRIED_ATTEMPTS_MAX).for_each(|_| schedule.note_attempt(now));
-        assert_eq!((schedule.due(&Situation { pace: FAST, ..dead }) - now).as_millis(), 300);
+        assert_eq!((schedule.due(&TimerInputs { pace: FAST, ..dead }) - now).as_millis(), 300);
     }
 
     #[test]
@@ -216,11 +215,11 @@ mod tests {
         let mut schedule = follower(now);
         let mut wait_ms = |term| {
             schedule.observe(vote(term, 2, false), now);
-            (schedule.due(&situation(0, FAST)) - now).as_millis()
+            (schedule.due(&inputs(0, FAST)) - now).as_millis()
         };
         assert_eq!([2, 3, 4, 5, 6, 7].map(&mut wait_ms), [300, 600, 1_200, 2_400, 4_800, 4_800]);
         schedule.note_leader(2);
         schedule.observe(vote(8, 3, false), now);
-        assert_eq!(schedule.due(&situation(0, SLOW)), now + SLOW.round() + Duration::from_millis(300));
+        assert_eq!(schedule.due(&inputs(0, SLOW)), now + SLOW.round() + Duration::from_millis(300));
     }
 }

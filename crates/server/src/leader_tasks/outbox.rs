@@ -84,6 +84,8 @@ pub async fn run(state: Arc<NodeState>, replica: Arc<Replica>) {
 struct Backoff {
     until: Instant,
     length: Duration,
+    /// Whether only an operator can resolve the failure.
+    waits_for_operator: bool,
 }
 
 /// Schedules the routes: starts a task for each route with waiting messages, within the limits. Returns only
@@ -102,9 +104,8 @@ async fn run_as_leader(state: &Arc<NodeState>, replica: &Arc<Replica>) {
         let free_slots = ROUTES_MAX - transfers.len();
         let startable = replica.group.read(|machine| {
             let is_over = |route: &TransferRoute, backoff: &Backoff| {
-                let waits_for_operator = backoff.length == BACKOFF_TARGET_GONE;
                 backoff.until <= now
-                    || (waits_for_operator && machine.draining_since_ms(route.source).is_some())
+                    || (backoff.waits_for_operator && machine.draining_since_ms(route.source).is_some())
             };
             machine.pending_routes(last, free_slots, |route| {
                 !busy.contains(route) && backoffs.get(route).is_none_or(|backoff| is_over(route, backoff))
@@ -155,17 +156,18 @@ fn back_off(
     let group_id = replica.id();
     let uid = route.source;
     let is_draining = replica.group.read(|machine| machine.draining_since_ms(uid).is_some());
-    let before = backoffs.get(&route).map_or(Duration::ZERO, |backoff| backoff.length);
+    let earlier = backoffs.get(&route).copied();
+    let before = earlier.map_or(Duration::ZERO, |backoff| backoff.length);
+    let waits_for_operator = !is_draining
+        && matches!(reason, TransferError::Failed(error) if status::has_reason(error, Reason::QueueGone));
     let length = match reason {
         TransferError::TargetBusy => BACKOFF_TARGET_BUSY,
-        TransferError::Failed(error) if status::has_reason(error, Reason::QueueGone) && !is_draining => {
-            BACKOFF_TARGET_GONE
-        }
+        TransferError::Failed(_) if waits_for_operator => BACKOFF_TARGET_GONE,
         TransferError::Failed(_) if has_progress => BACKOFF_MIN,
         TransferError::Failed(_) => (before * 2).clamp(BACKOFF_MIN, BACKOFF_MAX),
     };
-    backoffs.insert(route, Backoff { until: Instant::now() + length, length });
-    if length == BACKOFF_TARGET_GONE && before != BACKOFF_TARGET_GONE {
+    backoffs.insert(route, Backoff { until: Instant::now() + length, length, waits_for_operator });
+    if waits_for_operator && !earlier.is_some_and(|backoff| backoff.waits_for_operator) {
         let message = "the target of a binding was deleted: its messages wait until you delete the \
                        binding, or for IBM MQ and SNS until you create the queue again";
         tracing::warn!(group_id, uid, message);

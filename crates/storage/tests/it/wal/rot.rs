@@ -93,7 +93,8 @@ fn newest(disk: &SimDisk) -> PathBuf {
 
 #[test]
 fn j7_a_flip_in_every_region_is_harmless_or_quarantines_one_group() {
-    let (mut equal, mut groups) = (0, 0);
+    let mut equal = 0;
+    let mut groups = 0;
     for seed in 0..cases(1) {
         let (disk, state) = stopped_log(seed);
         for path in files(&disk) {

@@ -66,7 +66,8 @@ impl Network for Messages {
     }
 
     fn mend(&mut self, _: &Sim<'static>, one: &str, other: &str) {
-        let (one, other) = (self.host(one), self.host(other));
+        let one = self.host(one);
+        let other = self.host(other);
         self.links.mend(one, other);
     }
 
@@ -80,7 +81,8 @@ impl Network for Messages {
     }
 
     fn slow_link(&mut self, _: &Sim<'static>, one: &str, other: &str, one_way: Delay) {
-        let (one, other) = (self.host(one), self.host(other));
+        let one = self.host(one);
+        let other = self.host(other);
         self.links.slow_down(one, other, one_way);
     }
 
