@@ -239,7 +239,8 @@ impl Wal {
     }
 
     /// Writes a mark (an empty batch), unless the newest batch is already one or work is pending. Call it
-    /// after 10 ms of idleness. The mark lets recovery tell corruption in the newest batch from a torn write.
+    /// after a moment of idleness, and before a stop. The mark lets recovery tell corruption in the newest
+    /// batch from a torn write.
     pub fn mark_idle(&self) -> Result<(), Error> {
         let mut committer = self.committer.lock();
         let result = self.mark_step(&mut committer);

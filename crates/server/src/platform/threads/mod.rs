@@ -148,7 +148,11 @@ fn commit_loop(wal: &Wal, signal: &CommitterSignal) -> Result<(), phalanx_storag
             Err(error) => return Err(error),
         }
         if signal.stop.load(Ordering::Acquire) {
-            return Ok(());
+            // Without a mark, the next start would take damage to the last batch for a torn write.
+            return match wal.mark_idle() {
+                Err(phalanx_storage::Error::DiskFull { .. }) => Ok(()),
+                marked => marked,
+            };
         }
         if !prepared {
             // Done between batches and in bounded steps, so that a commit never waits for more than one of
@@ -294,6 +298,19 @@ mod tests {
         drop(ThreadLogDriver.start(Arc::clone(&wal), Arc::new(move |why| report.send(why).unwrap())));
         assert!(!wal.is_idle());
         assert_eq!(failures.try_iter().collect::<Vec<_>>(), Vec::<String>::new());
+    }
+
+    #[test]
+    fn after_a_stop_damage_to_the_last_batch_is_not_taken_for_a_torn_write() {
+        let disk = SimDisk::new(1);
+        let open = || Wal::open(Arc::new(disk.clone()), Path::new("/wal"), WalOptions::small()).unwrap();
+        let wal = Arc::new(open());
+        let _durable = append(&wal, 0).unwrap();
+        drop(ThreadLogDriver.start(wal, Arc::new(|why| panic!("{why}"))));
+        let path = Path::new("/wal/00000000.seg");
+        let body = disk.contents(path).unwrap().windows(64).position(|window| window == [7; 64]);
+        disk.flip_bit(path, body.unwrap() as u64, 0);
+        assert_eq!(open().quarantine_of(1).as_deref(), Some("entry 0 is damaged"));
     }
 
     #[test]
