@@ -12,6 +12,7 @@ mod peers;
 mod rows;
 mod scrub;
 mod store;
+mod unopened;
 
 pub use last_copy::{DamagedQueues, KeepRemains, SalvageMode};
 pub use payloads::{BodyLoss, RecoveredPayloads};

@@ -7,6 +7,7 @@ use phalanx_raft::{GroupSpec, OpenError, PeerNode};
 use phalanx_state_machine::machine::MachineKind;
 
 use crate::cluster::{Cluster, QUEUE, eventually, quiet, replica_of};
+use crate::copies::{options, small_log};
 
 /// A cluster with a checkpoint on every node, and some log entries after it.
 fn with_checkpoints() -> Cluster {
@@ -232,5 +233,34 @@ fn a_replica_that_needs_a_damaged_entry_can_be_read_up_to_that_entry() {
         drop((read, groups));
         cluster.kill(1);
     }
+    cluster.no_fatal();
+}
+
+#[test]
+fn a_replica_that_cannot_open_does_not_fill_the_log_of_the_other_groups() {
+    let mut cluster = Cluster::start_with(2, options(), small_log());
+    cluster.send(1, 3, b"a body to be damaged");
+    cluster.agree(1);
+    cluster.flush_logs();
+    cluster.send(1, 1, b"later");
+    cluster.agree(1);
+    cluster.flush_logs();
+    let damaged = cluster.others(cluster.leader(2))[0];
+    cluster.kill(damaged);
+    rot(&cluster.node(damaged).dir.clone(), b"a body to be damaged");
+    cluster.boot_empty(damaged);
+    cluster.open(damaged, 2, replica_of(2, damaged)).expect("its log is intact");
+    let replica = replica_of(1, damaged);
+    let spec = GroupSpec { group: 1, replica, kind: MachineKind::Shard(1), peers: Vec::new() };
+    // Together three times what the log can hold.
+    for _ in 0..48 {
+        cluster.send(2, 8, &[b'x'; 32 << 10]);
+        let last_index = cluster.status(cluster.leader(2), 2).last_index;
+        eventually("its other replica keeps up", || {
+            cluster.block_on(cluster.groups_of(damaged).relieve_log(&spec));
+            (cluster.status(damaged, 2).applied >= last_index).then_some(())
+        });
+    }
+    assert!(matches!(cluster.open(damaged, 1, replica), Err(OpenError::LogDamaged { .. })));
     cluster.no_fatal();
 }

@@ -139,7 +139,7 @@ impl ReplicaManager {
                         peers,
                         "a damaged replica waits for a peer to refill it"
                     );
-                    tokio::time::sleep(OPEN_RETRY).await;
+                    self.pause(&spec, OPEN_RETRY).await;
                 }
                 // The count can be 0: the nodes of an added shard are unknown until a damaged catalog has
                 // caught up.
@@ -152,7 +152,7 @@ impl ReplicaManager {
                     );
                     let details = format!("its log is given up once the others serve ({why})");
                     self.effect_router.reported.report(group, ConditionKind::Damaged, &details);
-                    spec.replica = self.replace_damaged(group, spec.replica).await?;
+                    spec.replica = self.replace_damaged(&spec).await?;
                 }
                 Err(OpenError::LogDamaged { why, .. }) => {
                     return Err(OpenReplicaError::OnlyLogDamaged { group, why });
@@ -173,7 +173,15 @@ impl ReplicaManager {
         if let Err(error) = self.groups.give_up_pages(spec.clone(), SalvageMode::OnlyMember, keep).await {
             tracing::error!(group_id = spec.group, %error, "the only replica of a group does not open");
             self.effect_router.reported.report(spec.group, ConditionKind::Damaged, &error.to_string());
-            tokio::time::sleep(SALVAGE_RETRY).await;
+            self.pause(spec, SALVAGE_RETRY).await;
+        }
+    }
+
+    /// Waits before the next attempt to open a replica. Meanwhile the other groups must not run out of log.
+    async fn pause(&self, spec: &GroupSpec, length: Duration) {
+        for _ in 0..length.as_millis().div_ceil(OPEN_RETRY.as_millis()) {
+            self.groups.relieve_log(spec).await;
+            tokio::time::sleep(OPEN_RETRY).await;
         }
     }
 
@@ -241,7 +249,8 @@ impl ReplicaManager {
 
     /// Waits until a majority of the group serves without this node. Until then the damaged data on this node
     /// may still be needed, and no new replica could be added anyway.
-    async fn wait_for_majority(&self, group: RaftGroupId) {
+    async fn wait_for_majority(&self, spec: &GroupSpec) {
+        let group = spec.group;
         for round in 0_u64.. {
             if self.peers.serving_leader(group).await.is_some() {
                 return;
@@ -254,20 +263,17 @@ impl ReplicaManager {
                      backup"
                 );
             }
-            tokio::time::sleep(OPEN_RETRY).await;
+            self.pause(spec, OPEN_RETRY).await;
         }
     }
 
     /// Replaces a replica whose log is damaged. It has forgotten votes and entries that it acknowledged, so
     /// it must never vote again. Returns the id of its successor, which is recorded before any data is
     /// deleted.
-    async fn replace_damaged(
-        &self,
-        group: RaftGroupId,
-        old: ReplicaId,
-    ) -> Result<ReplicaId, OpenReplicaError> {
-        self.wait_for_majority(group).await;
-        let new = replace_replica::next_replica(old);
+    async fn replace_damaged(&self, spec: &GroupSpec) -> Result<ReplicaId, OpenReplicaError> {
+        self.wait_for_majority(spec).await;
+        let group = spec.group;
+        let new = replace_replica::next_replica(spec.replica);
         self.identity_store.set_replica_record(ReplicaRecord {
             group,
             replica: new,

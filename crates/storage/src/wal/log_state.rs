@@ -36,7 +36,7 @@ impl Segment {
     }
 
     /// Whether the segment holds no live entries.
-    fn is_dead(&self) -> bool {
+    pub(crate) fn is_dead(&self) -> bool {
         self.ranges.is_empty()
     }
 }

@@ -10,6 +10,7 @@
 use super::Wal;
 use super::committer::Committer;
 use super::index::EntryLocation;
+use super::read::{self, LogReader};
 use super::record::{self, RecordHeader, RecordKind};
 use super::shared::{LogAction, LogOperation};
 use super::slots::{RESERVE_CONTROL, RESERVE_ENTRIES};
@@ -50,7 +51,9 @@ impl Wal {
             return Ok(false);
         }
         let Some(movable) = self.movable(&mut committer, &groups) else { return Ok(false) };
-        let read = |(group, indexes)| Ok((group, self.read(group, indexes, usize::MAX)?));
+        let read = |(group, indexes)| {
+            Ok((group, read::read(&self.shared, group, indexes, usize::MAX, LogReader::Mover)?))
+        };
         let entries: Result<EntriesByGroup, Error> = movable.into_iter().map(read).collect();
         // This is checked after the read, because any operation queued from here on is written after the
         // move. Pending entries and votes do not prevent the move: they only add to the log, and may be

@@ -6,7 +6,7 @@
 //! same location.
 
 use super::batch;
-use super::index::{EntryLocation, IndexedEntry};
+use super::index::{EntryLocation, GroupLog, IndexedEntry};
 use super::mend;
 use super::record::{self, CrcSeed, Decoded, RecordKind};
 use super::shared::Shared;
@@ -30,6 +30,8 @@ pub(super) enum LogReader {
     Group,
     /// Another replica, which can be sent a snapshot instead.
     Peer,
+    /// The log itself, which moves the entries to a new segment.
+    Mover,
 }
 
 /// A requested entry: with its body if that is cached, otherwise with its location.
@@ -57,6 +59,13 @@ pub(super) fn read(
 ) -> Result<Vec<LogEntry>, Error> {
     let (found, spans) = {
         let mut shared = shared.lock();
+        // A move drops the entries from the first unreadable one on. That must not end a quarantine.
+        let is_cut = |log: &GroupLog| log.has_lost_state && log.last_unreadable().is_none();
+        if reader == LogReader::Mover && shared.groups.get(&group).is_some_and(is_cut) {
+            shared.check_alive()?;
+        } else {
+            shared.check_group(group)?;
+        }
         let found = locate(&shared, group, range, bytes_max)?;
         let spans = spans(&shared, group, &found)?;
         shared.stats.reads_from_disk += spans.iter().map(|(_, count)| *count as u64).sum::<u64>();
@@ -97,7 +106,10 @@ pub(super) fn read_cached(
         LocatedEntry::Cached(entry) => Some(entry),
         LocatedEntry::OnDisk { .. } => None,
     };
-    let found = locate(&shared.lock(), group, range, bytes_max).ok()?;
+    let found = {
+        let shared = shared.lock();
+        shared.check_group(group).and_then(|()| locate(&shared, group, range, bytes_max)).ok()?
+    };
     found.into_iter().map(cached).collect()
 }
 
@@ -108,7 +120,6 @@ fn locate(
     range: Range<u64>,
     bytes_max: usize,
 ) -> Result<Vec<LocatedEntry>, Error> {
-    shared.check_group(group)?;
     let missing = Error::NotFound { group, index: range.start };
     let log = shared.groups.get(&group).ok_or(missing.clone())?;
     let mut found = Vec::new();

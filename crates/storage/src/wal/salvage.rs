@@ -42,12 +42,7 @@ impl Wal {
         let log = shared.groups.entry(group).or_default();
         let is_end_certain = log.quarantined.is_some() && !log.has_lost_state;
         let last = log.last().map(|(_, index)| index).filter(|_| is_end_certain);
-        let mut first = checkpoint.map_or(0, |(_, index)| index + 1);
-        if checkpoint.is_none_or(|checkpoint| !contradicts(log, checkpoint)) {
-            while log.get(first).is_some_and(|entry| !entry.location.is_unreadable()) {
-                first += 1;
-            }
-        }
+        let first = first_unusable(log, checkpoint);
         log.missing_through = None;
         log.quarantined = None;
         log.is_readmitted = true;
@@ -58,6 +53,43 @@ impl Wal {
         }
         Some(MissingEntries { first, last, why })
     }
+
+    /// Drops what [`Self::salvage`] would not use of a quarantined group, so that the rest can
+    /// [move forward](Self::move_forward). Only [`Self::forget`] ends its quarantine from then on.
+    ///
+    /// The next head stores all of this at once, and no segment is freed before that.
+    pub fn cut_at_damage(&self, group: u64, checkpoint: Option<LogPosition>) {
+        let mut committer = self.committer.lock();
+        let mut shared = self.shared.lock();
+        let Some(log) = shared.groups.get_mut(&group) else { return };
+        // A batch in flight may have recorded the group as it was.
+        let Some(why) = log.quarantined.as_mut().filter(|_| committer.in_flight.is_none()) else { return };
+        if !std::mem::replace(&mut log.has_lost_state, true) {
+            why.push_str(", and the log has dropped the later entries");
+        }
+        committer.log_state.group_mut(group).quarantined = Some(why.clone());
+        let last_usable = first_unusable(log, checkpoint).checked_sub(1);
+        let kept = last_usable.and_then(|index| Some((log.get(index)?.term, index)));
+        let kept = kept.filter(|(_, index)| checkpoint.is_none_or(|(_, covered)| *index > covered));
+        log.missing_through = None;
+        shared.apply_in_memory(group, &LogAction::Truncate(kept));
+        committer.log_state.apply_truncate(group, kept);
+        if let Some(checkpoint) = checkpoint {
+            shared.apply_in_memory(group, &LogAction::Purge(checkpoint));
+            committer.log_state.apply_purge(group, checkpoint);
+        }
+    }
+}
+
+/// The index after the intact entries that directly follow the checkpoint.
+fn first_unusable(log: &GroupLog, checkpoint: Option<LogPosition>) -> u64 {
+    let mut first = checkpoint.map_or(0, |(_, index)| index + 1);
+    if checkpoint.is_none_or(|checkpoint| !contradicts(log, checkpoint)) {
+        while log.get(first).is_some_and(|entry| !entry.location.is_unreadable()) {
+            first += 1;
+        }
+    }
+    first
 }
 
 /// Whether the log's entries after the checkpoint belong to another history. A crash during the installation

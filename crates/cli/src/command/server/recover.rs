@@ -91,6 +91,9 @@ pub async fn run(args: RecoverArgs, common: &CommonArgs) -> Outcome {
     });
     let damaged_logs: Vec<_> = damaged_logs.collect();
     damaged_logs.iter().for_each(|log| note(&log.describe()));
+    if !damaged_logs.is_empty() {
+        note("older messages are missing too if they were moved or dead-lettered there in those entries");
+    }
     if !doubtful.is_empty() {
         note(
             "fewer than a majority of the replicas were found intact: the latest messages may be missing from the backup",

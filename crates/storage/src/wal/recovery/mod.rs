@@ -81,7 +81,7 @@ pub(super) fn open(disk: Arc<dyn Disk>, dir: &Path, mut options: WalOptions) -> 
     };
     let (incarnation, number) = found.highest_numbers();
     replayed.last_number = replayed.last_number.max(number);
-    if damage.is_some() || replayed.tail.is_none() {
+    if replayed.tail.is_none() || found.has_later_segment() {
         replayed.drop_entries();
     }
     if let Some(why) = damage.or_else(|| replayed.damage.take()) {
@@ -193,7 +193,15 @@ impl LogFiles {
         Ok(newest)
     }
 
-    /// Replays the segments that the newest valid head lists, for diagnosis only.
+    /// Whether a damaged file has batches of a later segment than the newest valid head. Otherwise that
+    /// head's entries are probably all, and `cluster recover` needs them.
+    fn has_later_segment(&self) -> bool {
+        let incarnation = self.newest_head().map_or(0, |(_, head)| head.incarnation);
+        let mut damaged = self.probes.values().filter(|probe| matches!(probe, SegmentProbe::Damaged { .. }));
+        damaged.any(|probe| probe.newest().0 > incarnation)
+    }
+
+    /// Replays the segments that the newest valid head lists, although it may not be the newest of all.
     fn replay_newest_valid(&self, segment_bytes: u64) -> Result<Replayed, Error> {
         match self.newest_head() {
             Some((slot, head)) => replay::replay(&self.files, slot, head, segment_bytes),

@@ -126,8 +126,8 @@ pub(super) fn replay(
 }
 
 impl Replayed {
-    /// Forgets all entries, because the newest segment may be another one than the replay has read. Every
-    /// used file is then kept for diagnosis.
+    /// Forgets all entries, because the replay has not reached the newest segment. Every used file is then
+    /// kept for diagnosis.
     pub(super) fn drop_entries(&mut self) {
         for (group, written) in &mut self.log_state.groups {
             written.last = written.purged;
@@ -247,7 +247,11 @@ impl Replay {
                 BatchRecord::Valid { offset, header, body } => {
                     self.replay_record(segment, offset, &header, body);
                 }
-                BatchRecord::BadBody { .. } | BatchRecord::Unreadable { .. } if is_torn => return,
+                BatchRecord::BadBody { offset, .. } | BatchRecord::Unreadable { offset } if is_torn => {
+                    let message =
+                        "the log's last write is incomplete or damaged, and the rest of it is dropped";
+                    return tracing::warn!(segment = segment.slot, offset, message);
+                }
                 BatchRecord::BadBody { offset, header } => self.replay_bad_body(offset, &header),
                 BatchRecord::Unreadable { offset } => {
                     self.note_gap(segment, format!("the record at {offset} is damaged"));

@@ -15,7 +15,7 @@ use phalanx_canary::Canary;
 /// The size of each read during a scan, in bytes.
 const READ_BYTES: usize = 1024 * 1024;
 
-/// A usable head: valid, or with corruption that affects only individual groups.
+/// A usable head: its manifest can be read. The replay deals with damage to its other records.
 #[derive(Debug)]
 pub(super) struct Head {
     pub(super) incarnation: u64,
@@ -119,13 +119,9 @@ fn probe_head(file: &dyn DiskFile, header: &BatchHeader, bytes: u64) -> Result<S
     if newest_batch == Some((incarnation, number)) {
         return Ok(SegmentProbe::Torn { incarnation, number });
     }
-    let readable =
-        batch::records(&contents, 0, header).all(|item| !matches!(item, BatchRecord::Unreadable { .. }));
     Ok(match manifest {
-        Some(manifest) if readable => {
-            SegmentProbe::Head(Head { incarnation, number, manifest, is_proven: true })
-        }
-        _ => SegmentProbe::Damaged { newest_batch, why: "its head is damaged".into(), harmless: true },
+        Some(manifest) => SegmentProbe::Head(Head { incarnation, number, manifest, is_proven: true }),
+        None => SegmentProbe::Damaged { newest_batch, why: "its head is damaged".into(), harmless: true },
     })
 }
 

@@ -32,8 +32,9 @@ pub(super) fn take_tail(
         return Vec::new();
     };
     let is_healthy = groups.values().all(|log| log.quarantined.is_none());
-    let copies_segment =
-        tail.last_batch == 0 || (is_healthy && live_bytes(groups, tail.slot) <= segment_bytes / 2);
+    let copies_segment = tail.last_batch == 0
+        || log_state.current().is_dead()
+        || (is_healthy && live_bytes(groups, tail.slot) <= segment_bytes / 2);
     let from = if copies_segment { 0 } else { tail.last_batch };
     let mut copied = Vec::new();
     for (group, log) in groups {

@@ -206,3 +206,75 @@ fn j7_a_checkpoint_does_not_make_up_for_a_vote_or_for_entries_of_another_history
         assert!(!open(&disk).purge_damage(1, (1, 8), expect_ok()));
     }
 }
+
+#[test]
+fn j7_damage_among_the_entries_that_a_start_has_copied_costs_only_entries() {
+    let disk = SimDisk::new(1);
+    drop(nine_entries(&disk));
+    let wal = open(&disk);
+    wal.enable_summaries();
+    wal.save_checkpoint_batch(1, 7, expect_ok());
+    commit_all(&wal);
+    wal.mark_idle().unwrap();
+    let state = observe(&wal);
+    drop(wal);
+    let path = file("00000001.seg");
+    let copy = disk.contents(&path).unwrap().windows(100).position(|window| window == body(1, 5, 1, 100));
+    disk.write_durably(&path, copy.unwrap() as u64 - 60, &[0; 200]);
+    assert_eq!(check_only_entries_are_lost(&disk, &state, "the head"), 1);
+}
+
+fn segment_count(disk: &SimDisk) -> usize {
+    disk.list(dir()).unwrap().iter().filter(|name| name.ends_with(".seg")).count()
+}
+
+#[test]
+fn j7_damage_to_an_unused_file_leaves_every_entry_to_be_salvaged() {
+    let disk = SimDisk::new(1);
+    let (wal, _) = nine_entries(&disk);
+    while wal.prepare_step().unwrap() {}
+    drop(wal);
+    disk.write_durably(&file("00000001.seg"), 0, &[0; 4096]);
+    for _ in 0..3 {
+        let wal = open(&disk);
+        assert_eq!(wal.salvage(1, Some((1, 2))).unwrap().first, 9);
+        assert_eq!(read_all(&wal, 1), entries(1, 3..=8, 1, 100));
+    }
+}
+
+#[test]
+fn j7_starts_that_fail_on_a_damaged_log_take_no_further_files() {
+    let disk = SimDisk::new(1);
+    let (_, offset) = nine_entries(&disk);
+    flip_two_bits(&disk, &file("00000000.seg"), offset);
+    for _ in 0..20 {
+        assert_eq!(open(&disk).salvage(1, Some((1, 2))).unwrap().first, 5);
+    }
+    assert!(segment_count(&disk) <= 5, "{}", segment_count(&disk));
+}
+
+#[test]
+fn j7_a_group_that_is_cut_at_its_damage_lets_the_log_go_on_and_stays_quarantined() {
+    for before_body in [0, 20] {
+        let disk = SimDisk::new(1);
+        let (_, offset) = nine_entries(&disk);
+        flip_two_bits(&disk, &file("00000000.seg"), offset - before_body);
+        let wal = open(&disk);
+        wal.forget(2, expect_ok());
+        for index in 0..200 {
+            wal.append(2, entries(2, index..=index, 1, 12_000), expect_ok()).unwrap();
+            wal.purge(2, (1, index), expect_ok());
+            commit_all(&wal);
+            if wal.pressure().is_some() {
+                wal.cut_at_damage(1, Some((1, 2)));
+                wal.move_forward(1).unwrap();
+            }
+            let after_power_cut = disk.fork(index);
+            after_power_cut.power_cut();
+            let restarted = open(&after_power_cut);
+            assert!(!restarted.purge_damage(1, (1, 4), expect_ok()));
+            assert_eq!(restarted.salvage(1, Some((1, 2))).unwrap().first, 5);
+            assert_eq!(read_all(&restarted, 1), entries(1, 3..=4, 1, 100));
+        }
+    }
+}
