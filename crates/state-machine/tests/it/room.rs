@@ -251,6 +251,9 @@ fn group_states_beyond_the_allowance_count_in_the_size_of_their_queue() {
 
     resize(&mut driver, 2 * MIB);
     granted(driver.one(send(id(2))));
+    // The consumers that have set the states count too, until they are forgotten.
+    driver.now_ms += 3_600_000;
+    driver.one(CommandKind::Tick(Tick {}));
     driver.memory_bytes_max = driver.machine.id_memory().state_bytes + MIB;
     refused(set_state(&mut driver, 260, 1), MEMORY);
     granted(set_state(&mut driver, 0, QUARTER_MIB));

@@ -315,7 +315,8 @@ class Client(HoldCalls):
 
         Use this when you have only the token of a delivery, for example because another process received it.
         Settling again returns the same outcome for as long as the queue remembers the consumer: at least for
-        its reconnect grace period after the consumer's last call.
+        its reconnect grace period after the consumer's last call. Only the newest outcomes are kept for more
+        than 10 minutes.
 
         :raises OutcomeUnknown: no response arrived. The call can be retried.
         """

@@ -37,7 +37,7 @@ const GENERAL_CHANGES: &[(u32, &str)] = &[
     (10, "Service Bus, JMS: rules and selectors calculate with doubles; newly deferred messages can expire"),
     (10, "JMS: a durable subscriber that returns as another user needs a rule for its subscription"),
     (11, "a deleted queue first delivers the messages that are on their way out; targets forget it then"),
-    (11, "producers, group states and schedules count against the nodes' memory; idle producers give way"),
+    (11, "producers, consumers, states and schedules count against the memory; idle producers give way"),
 ];
 
 /// In a dry run, `feature_level` is the level that the cluster would get.

@@ -226,7 +226,7 @@ fn the_settle_results_of_a_lasting_consumer_count_against_the_node_and_expire() 
             ack(&mut driver);
         }
         let counted_bytes = driver.machine.id_memory_bytes();
-        assert_eq!(counted_bytes >= 20_000 * 8, expires, "{counted_bytes}");
+        assert_eq!(counted_bytes >= (20_000 - 2_048) * 8, expires, "{counted_bytes}");
 
         let mut rows = Rows::default();
         let mut remembered_after = |span_ms| {

@@ -59,7 +59,7 @@ impl Consumers {
             && expected.selecting == self.selecting
             && expected.holds == self.holds
             && *expected.claims == *self.claims
-            && expected.due == self.due
+            && *expected.due == *self.due
             && *expected.trials == *self.trials
             && *expected.results_expiries == *self.results_expiries
             && expected.memory_bytes == self.memory_bytes

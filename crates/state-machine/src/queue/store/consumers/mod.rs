@@ -69,7 +69,7 @@ pub(in crate::queue) struct Consumers {
     /// The [`Consumer::indexed_claim`] of each consumer that has one, with its id.
     claims: Lazy<BTreeSet<(Claim, Id128)>>,
     /// The consumers that are not attached, by the time at which their phase ends.
-    due: BTreeSet<(TimestampMs, u64)>,
+    due: Lazy<BTreeSet<(TimestampMs, u64)>>,
     /// The consumers that are trying a suspected poison message, by the end of their trial.
     trials: Lazy<BTreeSet<(TimestampMs, u64)>>,
     /// The consumers whose settle results have a mark, by the time at which it expires.
@@ -119,7 +119,7 @@ impl Consumers {
             holds: None,
             owners: Lazy::default(),
             claims: Lazy::default(),
-            due: BTreeSet::new(),
+            due: Lazy::default(),
             trials: Lazy::default(),
             results_expiries: Lazy::default(),
             memory_bytes: 0,
@@ -183,7 +183,7 @@ impl Consumers {
 
     /// The earliest timeout of a consumer that is not attached, and its number.
     pub(in crate::queue) fn first_due(&self) -> Option<(TimestampMs, u64)> {
-        self.due.first().copied()
+        self.due.if_allocated()?.first().copied()
     }
 
     /// Adds a consumer whose id is not known yet, and returns its number.

@@ -92,10 +92,12 @@ impl SettleResults {
         self.first_segment += 1;
     }
 
-    /// The memory that counts against the node, bytes. Full segments count only while they have a mark: those
-    /// from before an upgrade must not block the sends that would lead to one.
+    /// The memory that counts against the node, bytes. Marked segments are about to expire, and do not count.
+    /// After an upgrade they can be many shares, and must block no send, like those that await a mark.
     pub(super) fn counted_bytes(&self) -> u64 {
-        let full_count = if self.expires_ms == 0 { 0 } else { self.segments.len().saturating_sub(1) };
+        let marked_count = self.expiring_below.saturating_sub(self.first_segment) as usize;
+        let unmarked_count = self.segments.len().saturating_sub(marked_count + 1);
+        let full_count = if self.expires_ms == 0 { 0 } else { unmarked_count };
         let count = full_count * RESULTS_PER_SEGMENT + self.segments.back().map_or(0, Vec::len);
         (count * size_of::<u64>()) as u64
     }
