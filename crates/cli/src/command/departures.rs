@@ -43,14 +43,15 @@ pub async fn show_deleted(
 ) -> Outcome {
     let waiting = waiting_messages(admin, names).await;
     let count: u64 = waiting.iter().map(|(_, count)| count).sum();
-    if let Some((first, _)) = waiting.first() {
+    if !waiting.is_empty() {
         document["leaving"] = count.into();
         document["draining"] = waiting.iter().map(|(name, _)| name.as_str()).collect();
-        let others = if waiting.len() > 1 { ", and likewise for the others in `phalanx books`" } else { "" };
+        let commands = waiting.iter().map(|(name, _)| format!("\n  phalanx queue delete '{name}'"));
         text.push_str(&format!(
             "\n{} still leaving for a target that is full or unreachable, to be delivered when it \
-             accepts them. To discard them: phalanx queue delete '{first}'{others}",
-            messages(count)
+             accepts them. To discard them:{}",
+            messages(count),
+            commands.collect::<Vec<_>>().concat()
         ));
     }
     show(output, &document, || text)

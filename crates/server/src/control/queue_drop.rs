@@ -55,6 +55,9 @@ pub(super) async fn run(state: &NodeState, entry: &QueueEntry) -> Result<DropOut
     if entry.draining() == Draining::Discards {
         return drop_queue(state, entry, None).await;
     }
+    if read_local(state, |catalog| catalog.awaits_dead_letters(entry)) == Some(true) {
+        return Err(status::unavailable("its deleted source may still have dead letters for it"));
+    }
     let outcome = drop_or_drain(state, entry).await?;
     if outcome == DropOutcome::Draining {
         tell_sources(state, entry).await?;

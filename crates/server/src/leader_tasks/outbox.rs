@@ -507,7 +507,7 @@ fn target_shard(
             let topic = entry.source.as_ref().and_then(|source| catalog?.queue(source.topic));
             topic.is_some_and(|topic| topic.settings.topic_deleted || topic.settings.compact)
         };
-        match catalog.and_then(|catalog| catalog.queue(target)).filter(|entry| !entry.is_deleted()) {
+        match catalog.filter(|catalog| catalog.takes_transfers(target)).and_then(|all| all.queue(target)) {
             Some(entry) if is_closed_subscription(entry) => {
                 Err(status::new(Reason::QueueGone, "the target's topic does not accept moved messages"))
             }
@@ -543,7 +543,7 @@ fn target_shard(
 fn awaits_arrivals(catalog: &Catalog, source: QueueUid, target: QueueUid) -> bool {
     let is_closing = |row: &QueueEntry| {
         if row.state() == QueueState::Deleting {
-            return !row.is_draining();
+            return !row.is_draining() && !catalog.awaits_dead_letters(row);
         }
         row.settings.topic_deleted && row.confirmed_version < row.version
     };

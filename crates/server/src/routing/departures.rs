@@ -1,5 +1,5 @@
 //! Lets the messages that are on their way out of a queue arrive, before its shard's leader proposes a
-//! command that would discard them: a purge, or a drop below [`FINISHED_TRANSFERS_LEVEL`].
+//! command that would discard them: a purge, a seek, or a drop below [`FINISHED_TRANSFERS_LEVEL`].
 //!
 //! Older replicas cannot drain a deleted queue, so it keeps its name while its drop waits.
 
@@ -16,7 +16,7 @@ use super::node_state::NodeState;
 use crate::replica::Replica;
 use crate::status;
 
-/// How long a purge waits, or one attempt at a drop. The catalog's leader then tries the drop again.
+/// How long a purge waits, or one attempt at a seek or a drop. Those are then tried again.
 const ATTEMPT_WAIT: Duration = Duration::from_secs(2);
 
 /// Returns when the command may be proposed, which is at once unless it drops a queue.
@@ -36,7 +36,7 @@ pub(crate) async fn wait_before(
     linearize(replica, ATTEMPT_WAIT).await?;
     let mut all = replica.group.read(|machine| machine.departures(drop.uid));
     // Two deleted queues that are each other's target would wait forever.
-    read_local(state, |catalog| all.retain(|one| !catalog.is_deleted(one.route.target)));
+    read_local(state, |catalog| all.retain(|one| catalog.takes_transfers(one.route.target)));
     let first_numbers = |machine: &Machine| -> Vec<Option<u64>> {
         all.iter().map(|departures| first_waiting_number(machine, departures)).collect()
     };
@@ -52,20 +52,42 @@ pub(crate) async fn wait_before(
 }
 
 /// Gives the dead letters and moved messages that are leaving a queue a moment to arrive, but at most
-/// `limit`.
-pub(crate) async fn wait_before_purge(replica: &Replica, uid: QueueUid, limit: Duration) {
+/// `limit`. Returns whether they have.
+pub(crate) async fn wait_before_purge(replica: &Replica, uid: QueueUid, limit: Duration) -> bool {
     let all = replica.group.read(|machine| {
         // The backlog of a queue that forwards is what the purge is meant to stop.
         let forwards = machine.queue_settings(uid).is_some_and(|(settings, _)| settings.forward_to_uid != 0);
         let all = machine.departures(uid).into_iter();
         all.filter(|one| one.route.source == uid && !one.is_binding && !forwards).collect::<Vec<_>>()
     });
-    wait_for_arrival(replica, &all, ATTEMPT_WAIT.min(limit)).await;
+    wait_for_arrival(replica, &all, ATTEMPT_WAIT.min(limit)).await
 }
 
-async fn wait_for_arrival(replica: &Replica, all: &[Departures], limit: Duration) {
+/// Returns when a subscription has no dead letters or moved messages left that were leaving at the call.
+///
+/// # Errors
+/// `UNAVAILABLE` if they do not arrive within `limit`. Unlike a purge, a seek is not meant to discard them.
+pub(crate) async fn wait_before_seek(
+    replica: &Replica,
+    uid: QueueUid,
+    limit: Duration,
+) -> Result<(), Status> {
+    // A new leader may not have applied a reject that its predecessor confirmed.
+    linearize(replica, limit).await?;
+    if wait_before_purge(replica, uid, limit).await {
+        return Ok(());
+    }
+    Err(status::unavailable(
+        "dead letters or moved messages of the subscription wait for a target that is full or unreachable: \
+         make room there, or purge the subscription to discard them",
+    ))
+}
+
+/// Returns whether all have arrived within `limit`.
+async fn wait_for_arrival(replica: &Replica, all: &[Departures], limit: Duration) -> bool {
     let have_arrived = |machine: &Machine| all.iter().all(|one| first_waiting_number(machine, one).is_none());
-    _ = tokio::time::timeout(limit, replica.wait_until(|machine| have_arrived(machine).then_some(()))).await;
+    let arrived = replica.wait_until(|machine| have_arrived(machine).then_some(()));
+    matches!(tokio::time::timeout(limit, arrived).await, Ok(Some(())))
 }
 
 /// The number of the first of these messages that has not arrived yet.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures::{StreamExt as _, stream};
 use phalanx_client::{
-    Books, BooksQuery, Client, Conditions, EndReason, Extended, QueueCondition, QueueSettings,
+    Books, BooksQuery, Client, Conditions, EndReason, Extended, Place, QueueCondition, QueueSettings,
     QueueStatsQuery, Selection, SelectionAction, SubscriptionSettings, TopicSettings,
 };
 use phalanx_server::routing::remote_command::run_with_retry;
@@ -271,6 +271,55 @@ async fn a_purge_lets_a_confirmed_reject_arrive() {
     assert_eq!(tokio::join!(admin.purge_queue("near"), reopen).0.unwrap(), 0);
     assert_eq!(drain(&client, "far", 1).await, ["x"]);
     cluster.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_seek_waits_until_a_confirmed_reject_has_arrived() {
+    let (mut cluster, client) = start_at(LEVEL).await;
+    let admin = client.admin();
+    create_full(&client, "failed").await;
+    admin.create_topic("news", TopicSettings::default()).await.unwrap();
+    let failing =
+        SubscriptionSettings { dead_letter: Some("failed".into()), ..SubscriptionSettings::default() };
+    admin.create_subscription("news", "a", failing).await.unwrap();
+    client.send("news", ["x"]).await.unwrap();
+    reject_next(&client, "news/a").await;
+    let seek = admin.seek_subscription("news", "a", Place::Latest);
+    // It has the time to discard the message, and a slower machine only makes the test less strict.
+    assert!(tokio::time::timeout(Duration::from_secs(1), seek).await.is_err());
+    assert_eq!(admin.queue_info("news/a").await.unwrap().leaving, 1);
+    assert_eq!(drain(&client, "failed", 2).await, ["old", "x"]);
+    admin.seek_subscription("news", "a", Place::Latest).await.unwrap();
+    cluster.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn dead_letters_pass_through_a_forwarding_dead_letter_queue_that_is_deleted_with_their_source() {
+    const OWN: &str = "orders/$deadletterqueue";
+    for level in [LEVEL, OLD_LEVEL] {
+        let (mut cluster, client) = start_at(level).await;
+        let admin = client.admin();
+        admin.create_queue("failed", QueueSettings::default()).await.unwrap();
+        let mut forwarding = Extended::<QueueSettings>::default();
+        forwarding.extra.forward_to = Some("failed".into());
+        forwarding.extra.ignore_groups = true;
+        let own = admin.extended().create_queue(OWN, "", forwarding, Default::default()).await.unwrap();
+        let orders = admin.create_queue("orders", dead_letters_to(OWN)).await.unwrap();
+        hand_over(&cluster, own.shard, own.uid, HandOverStep::Close).await;
+        send_and_reject(&client, "orders", "x").await;
+        let reopen = async {
+            let catalog = &cluster.node(1).state().catalog().group;
+            let is_deleted =
+                || catalog.read(|machine| machine.catalog_state().unwrap().is_deleted(orders.uid));
+            eventually("both are deleted", async || is_deleted().then_some(())).await;
+            hand_over(&cluster, own.shard, own.uid, HandOverStep::Reopen).await;
+        };
+        tokio::join!(admin.delete_queue("orders"), reopen).0.unwrap();
+        until_only(&cluster, &["failed"]).await;
+        assert_eq!(books(&client, "orders").await.discarded, 0, "{level}");
+        assert_eq!(drain(&client, "failed", 1).await, ["x"]);
+        cluster.stop_all().await;
+    }
 }
 
 /// Creates a queue, and moves one message from it to `archive`.

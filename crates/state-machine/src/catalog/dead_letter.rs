@@ -8,7 +8,7 @@ use super::standalone::is_standalone_name;
 use super::{Catalog, QueueEntry, QueueState};
 use crate::command::{QueueKind, QueueSettings};
 use crate::ids::QueueUid;
-use crate::limits::OWN_DEAD_LETTER_SUFFIX;
+use crate::limits::{DRAINING_PREFIX, OWN_DEAD_LETTER_SUFFIX};
 use crate::parts::Part;
 use crate::reply::Rejection;
 
@@ -51,6 +51,38 @@ impl Catalog {
         let source = self.lookup(&target.namespace, target.name.strip_suffix(OWN_DEAD_LETTER_SUFFIX)?)?;
         let is_used = !source.is_deleted() && source.settings.dead_letter_uid == target.uid;
         (is_used && target.is_own_dead_letter_queue()).then_some(source)
+    }
+
+    /// Whether this is a deleted queue's own dead-letter queue that forwards, and has not begun to drain. It
+    /// still takes the dead letters of that queue, because their destination has not been deleted.
+    #[must_use]
+    pub fn forwards_last_dead_letters(&self, target: &QueueEntry) -> bool {
+        let destination = target.settings.forward_to_uid;
+        target.state() == QueueState::Deleting
+            && !target.is_draining()
+            && target.is_own_dead_letter_queue()
+            && !target.settings.forward_paused
+            && destination != 0
+            && !self.is_deleted(destination)
+    }
+
+    /// Whether [`Self::forwards_last_dead_letters`] holds, and a deleted source may still have some.
+    #[must_use]
+    pub fn awaits_dead_letters(&self, target: &QueueEntry) -> bool {
+        if !self.forwards_last_dead_letters(target) {
+            return false;
+        }
+        let later_names = self.names_after(&target.namespace, DRAINING_PREFIX);
+        let draining = later_names.take_while(|name| name.starts_with(DRAINING_PREFIX));
+        let names = target.name.strip_suffix(OWN_DEAD_LETTER_SUFFIX).into_iter().chain(draining);
+        let mut sources = names.filter_map(|name| self.lookup(&target.namespace, name));
+        sources.any(|row| row.state() == QueueState::Deleting && row.settings.dead_letter_uid == target.uid)
+    }
+
+    /// Whether messages that are on their way to this uid can still arrive, as far as this copy knows.
+    #[must_use]
+    pub fn takes_transfers(&self, target: QueueUid) -> bool {
+        !self.is_deleted(target) || self.queue(target).is_some_and(|row| self.awaits_dead_letters(row))
     }
 
     /// A digest that changes whenever [`Self::namesakes`] does.

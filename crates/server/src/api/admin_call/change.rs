@@ -213,7 +213,12 @@ async fn wait_deleted(replica: &Replica, deadline: Instant, row: &QueueEntry) ->
     };
     let delivers = |one: &QueueEntry| one.draining() == Draining::Delivers;
     wait_applied(replica, deadline, late, |catalog| is_done(catalog, delivers)).await?;
-    let drained = replica.wait_until(|machine| is_done(machine.catalog_state()?, |_| false));
+    let drained = replica.wait_until(|machine| {
+        let catalog = machine.catalog_state()?;
+        let dead_letter_queue = catalog.queue(row.settings.dead_letter_uid);
+        let is_named = dead_letter_queue.is_some_and(|one| catalog.forwards_last_dead_letters(one));
+        is_done(catalog, |_| false).filter(|()| !is_named)
+    });
     _ = tokio::time::timeout(DRAINING_WAIT_MAX.min(time_left(deadline) / 2), drained).await;
     Ok(())
 }

@@ -12,11 +12,12 @@ use tonic::{Response, Status};
 
 use super::SUBSCRIPTION;
 use crate::api::admin_call::{AdminCall, submit};
+use crate::api::retry::time_left;
 use crate::auth::authorize::Action;
 use crate::convert::topics::{full_name, position_from_proto};
 use crate::net::forward::CallKind;
 use crate::replica::Replica;
-use crate::routing::{catalog_reader, router};
+use crate::routing::{catalog_reader, departures, router};
 use crate::{convert, status};
 
 pub(super) async fn seek(
@@ -32,6 +33,7 @@ pub(super) async fn seek(
             let waited = tokio::time::timeout_at(call.deadline, matched).await;
             waited.map_err(|_| status::unavailable("the backlog is still being matched after a seek"))?;
         }
+        departures::wait_before_seek(&replica, entry.uid, time_left(call.deadline) / 2).await?;
         let seek = CommandKind::Seek(Seek { uid: entry.uid, position: position.clone() });
         match submit(&replica, call.deadline, seek).await? {
             Reply::Position { sequence } => Ok(v1::SeekSubscriptionResponse { sequence }),
