@@ -98,7 +98,9 @@ impl Users {
             users.insert(name.clone(), User { name, access, record });
         }
         // Whoever adds a record lists the users first, so the records cannot pile up.
-        self.records.delete_orphans(records.len(), &self.admin).await?;
+        if let Err(error) = self.records.delete_orphans(records.len(), &self.admin).await {
+            tracing::debug!(%error, "the records of deleted users stay until the next listing");
+        }
         Ok(users)
     }
 
