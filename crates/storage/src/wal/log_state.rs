@@ -35,8 +35,13 @@ impl Segment {
         Self { slot, incarnation, end, last_number, is_reserve: false, ranges: BTreeMap::new() }
     }
 
+    /// The groups that have live entries in it.
+    pub(crate) fn groups(&self) -> impl Iterator<Item = u64> {
+        self.ranges.keys().copied()
+    }
+
     /// Whether the segment holds no live entries.
-    pub(crate) fn is_dead(&self) -> bool {
+    fn is_dead(&self) -> bool {
         self.ranges.is_empty()
     }
 }

@@ -110,8 +110,16 @@ fn probe_head(file: &dyn DiskFile, header: &BatchHeader, bytes: u64) -> Result<S
     if whole && let Some(manifest) = manifest {
         let mut next = vec![0; batch::HEADER_BYTES];
         let count = file.read_at(header.extent(), &mut next)?;
-        let is_proven = BatchHeader::decode(&next[..count], header.extent())
-            .is_some_and(|next| next.incarnation == incarnation && next.number == number + 1);
+        let next = BatchHeader::decode(&next[..count], header.extent());
+        if let Some(next) = next.as_ref().filter(|next| next.incarnation > incarnation) {
+            let newest_batch = Some((next.incarnation, next.number));
+            return Ok(SegmentProbe::Damaged {
+                newest_batch,
+                why: "its head is outdated".into(),
+                harmless: true,
+            });
+        }
+        let is_proven = next.is_some_and(|next| next.incarnation == incarnation && next.number == number + 1);
         return Ok(SegmentProbe::Head(Head { incarnation, number, manifest, is_proven }));
     }
     // The head is invalid. It is a torn write if no later batch exists, and corruption otherwise.
@@ -119,7 +127,8 @@ fn probe_head(file: &dyn DiskFile, header: &BatchHeader, bytes: u64) -> Result<S
     if newest_batch == Some((incarnation, number)) {
         return Ok(SegmentProbe::Torn { incarnation, number });
     }
-    Ok(match manifest {
+    // A lost write can leave the head of the file's previous segment before the batches of a later one.
+    Ok(match manifest.filter(|_| newest_batch.is_some_and(|(found, _)| found == incarnation)) {
         Some(manifest) => SegmentProbe::Head(Head { incarnation, number, manifest, is_proven: true }),
         None => SegmentProbe::Damaged { newest_batch, why: "its head is damaged".into(), harmless: true },
     })

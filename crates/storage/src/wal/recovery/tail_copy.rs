@@ -31,10 +31,11 @@ pub(super) fn take_tail(
     let Some(tail) = tail else {
         return Vec::new();
     };
-    let is_healthy = groups.values().all(|log| log.quarantined.is_none());
-    let copies_segment = tail.last_batch == 0
-        || log_state.current().is_dead()
-        || (is_healthy && live_bytes(groups, tail.slot) <= segment_bytes / 2);
+    // The entries of a quarantined group may be unreadable. Then the next replay must find them again.
+    let is_intact = |group: u64| groups.get(&group).is_some_and(|log| log.quarantined.is_none());
+    let is_healthy = log_state.current().groups().all(is_intact);
+    let copies_segment =
+        tail.last_batch == 0 || (is_healthy && live_bytes(groups, tail.slot) <= segment_bytes / 2);
     let from = if copies_segment { 0 } else { tail.last_batch };
     let mut copied = Vec::new();
     for (group, log) in groups {

@@ -224,6 +224,25 @@ fn j7_damage_among_the_entries_that_a_start_has_copied_costs_only_entries() {
     assert_eq!(check_only_entries_are_lost(&disk, &state, "the head"), 1);
 }
 
+#[test]
+fn j3_a_lost_write_of_the_newest_head_is_never_a_shorter_log() {
+    for lost_bytes in [512, 4096] {
+        let disk = SimDisk::new(1);
+        drop(nine_entries(&disk));
+        drop(open(&disk));
+        drop(open(&disk));
+        let path = file("00000001.seg");
+        let before = disk.contents(&path).unwrap();
+        let wal = open(&disk);
+        wal.append(1, entries(1, 9..=9, 1, 100), expect_ok()).unwrap();
+        commit_all(&wal);
+        drop(wal);
+        assert_ne!(disk.contents(&path).unwrap()[..lost_bytes], before[..lost_bytes], "it is used again");
+        disk.write_durably(&path, 0, &before[..lost_bytes]);
+        assert!(open(&disk).quarantined().node.is_some(), "{lost_bytes}");
+    }
+}
+
 fn segment_count(disk: &SimDisk) -> usize {
     disk.list(dir()).unwrap().iter().filter(|name| name.ends_with(".seg")).count()
 }
@@ -247,8 +266,12 @@ fn j7_starts_that_fail_on_a_damaged_log_take_no_further_files() {
     let disk = SimDisk::new(1);
     let (_, offset) = nine_entries(&disk);
     flip_two_bits(&disk, &file("00000000.seg"), offset);
-    for _ in 0..20 {
-        assert_eq!(open(&disk).salvage(1, Some((1, 2))).unwrap().first, 5);
+    for index in 0..20 {
+        let wal = open(&disk);
+        wal.append(2, entries(2, index..=index, 1, 100), expect_ok()).unwrap();
+        commit_all(&wal);
+        assert_eq!(read_all(&wal, 2), entries(2, 0..=index, 1, 100));
+        assert_eq!(wal.salvage(1, Some((1, 2))).unwrap().first, 5);
     }
     assert!(segment_count(&disk) <= 5, "{}", segment_count(&disk));
 }
