@@ -24,13 +24,9 @@ impl Groups {
             let Ok(checkpoint) = recover::checkpoint_position(context, spec).await else { return };
             let wal = Arc::clone(&context.wal);
             let relieve = move || {
-                if wal.quarantine_of(group_id).is_some() {
-                    wal.cut_at_damage(group_id, checkpoint);
-                } else if let Some(covered) = checkpoint
-                    && wal.state(group_id).purged.is_none_or(|(_, purged)| purged < covered.1)
-                {
-                    wal.purge(group_id, covered, Box::new(drop));
-                }
+                // An intact log keeps even the entries that its checkpoint covers. That checkpoint is
+                // damaged, and the peer that replaces it may have an older one.
+                wal.cut_at_damage(group_id, checkpoint);
                 wal.move_forward(group_id)
             };
             if let Ok(Err(error)) = blocking::run(&context.executor, relieve).await {

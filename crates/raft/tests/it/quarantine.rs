@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
-use phalanx_raft::{GroupSpec, OpenError, PeerNode};
+use phalanx_raft::{GroupSpec, OpenError, PeerNode, RaftOptions};
 use phalanx_state_machine::machine::MachineKind;
 
 use crate::cluster::{Cluster, QUEUE, eventually, quiet, replica_of};
@@ -237,6 +237,37 @@ fn a_replica_that_needs_a_damaged_entry_can_be_read_up_to_that_entry() {
 }
 
 #[test]
+fn a_replica_that_waits_for_a_refill_keeps_the_entries_that_its_damaged_checkpoint_covers() {
+    let mut cluster =
+        Cluster::start_with(2, RaftOptions { log_keep_entries: 1_000, ..options() }, small_log());
+    let waiting = cluster.others(cluster.leader(2))[0];
+    cluster.send(1, 3, b"in the checkpoint");
+    cluster.agree(1);
+    cluster.checkpoint(waiting, 1);
+    cluster.flush_logs();
+    cluster.kill(waiting);
+    cluster.boot_empty(waiting);
+    let before = cluster.wal_of(waiting).state(1);
+    fill_log_beside_unopened_replica(&cluster, waiting);
+    assert_eq!(cluster.wal_of(waiting).state(1), before);
+}
+
+/// Sends group 2 three times what a log can hold, while group 1 is not open on `node`.
+fn fill_log_beside_unopened_replica(cluster: &Cluster, node: u64) {
+    cluster.open(node, 2, replica_of(2, node)).expect("its log is intact");
+    let spec =
+        GroupSpec { group: 1, replica: replica_of(1, node), kind: MachineKind::Shard(1), peers: Vec::new() };
+    for _ in 0..48 {
+        cluster.send(2, 8, &[b'x'; 32 << 10]);
+        let last_index = cluster.status(cluster.leader(2), 2).last_index;
+        eventually("its other replica keeps up", || {
+            cluster.block_on(cluster.groups_of(node).relieve_log(&spec));
+            (cluster.status(node, 2).applied >= last_index).then_some(())
+        });
+    }
+}
+
+#[test]
 fn a_replica_that_cannot_open_does_not_fill_the_log_of_the_other_groups() {
     let mut cluster = Cluster::start_with(2, options(), small_log());
     cluster.send(1, 3, b"a body to be damaged");
@@ -249,18 +280,7 @@ fn a_replica_that_cannot_open_does_not_fill_the_log_of_the_other_groups() {
     cluster.kill(damaged);
     rot(&cluster.node(damaged).dir.clone(), b"a body to be damaged");
     cluster.boot_empty(damaged);
-    cluster.open(damaged, 2, replica_of(2, damaged)).expect("its log is intact");
-    let replica = replica_of(1, damaged);
-    let spec = GroupSpec { group: 1, replica, kind: MachineKind::Shard(1), peers: Vec::new() };
-    // Together three times what the log can hold.
-    for _ in 0..48 {
-        cluster.send(2, 8, &[b'x'; 32 << 10]);
-        let last_index = cluster.status(cluster.leader(2), 2).last_index;
-        eventually("its other replica keeps up", || {
-            cluster.block_on(cluster.groups_of(damaged).relieve_log(&spec));
-            (cluster.status(damaged, 2).applied >= last_index).then_some(())
-        });
-    }
-    assert!(matches!(cluster.open(damaged, 1, replica), Err(OpenError::LogDamaged { .. })));
+    fill_log_beside_unopened_replica(&cluster, damaged);
+    assert!(matches!(cluster.open(damaged, 1, replica_of(1, damaged)), Err(OpenError::LogDamaged { .. })));
     cluster.no_fatal();
 }

@@ -55,13 +55,18 @@ impl Wal {
     }
 
     /// Drops what [`Self::salvage`] would not use of a quarantined group, so that the rest can
-    /// [move forward](Self::move_forward). Only [`Self::forget`] ends its quarantine from then on.
+    /// [move forward](Self::move_forward). Only [`Self::forget`] ends its quarantine from then on. Does
+    /// nothing to a group that is not quarantined.
     ///
     /// The next head stores all of this at once, and no segment is freed before that.
     pub fn cut_at_damage(&self, group: u64, checkpoint: Option<LogPosition>) {
         let mut committer = self.committer.lock();
         let mut shared = self.shared.lock();
         let Some(log) = shared.groups.get_mut(&group) else { return };
+        // The checkpoint may become readable again, and then has a use for the entries after it.
+        if checkpoint.is_none() && log.state().purged.is_some() {
+            return;
+        }
         // A batch in flight may have recorded the group as it was.
         let Some(why) = log.quarantined.as_mut().filter(|_| committer.in_flight.is_none()) else { return };
         if !std::mem::replace(&mut log.has_lost_state, true) {
