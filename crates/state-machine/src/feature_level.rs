@@ -167,7 +167,8 @@ pub const ADOPTED_SEGMENTS_LEVEL: u32 = 10;
 /// An idle log repeats the state of its groups after a checkpoint, so that earlier damage hides nothing.
 pub const LOG_SUMMARIES_LEVEL: u32 = 11;
 
-/// A deletion first delivers what is leaving the queue, and targets forget the sources that were deleted.
+/// A deletion first delivers what is leaving the queue, and targets forget the sources that were deleted. A
+/// seek is rejected while dead letters are leaving.
 pub const FINISHED_TRANSFERS_LEVEL: u32 = 11;
 /// Producers, consumers, group states, changed headers and schedules count in full against the nodes' memory.
 /// Old settle results expire. Leaders have idle producers and the remains of deleted queues forgotten, and so

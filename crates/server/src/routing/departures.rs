@@ -16,7 +16,7 @@ use super::node_state::NodeState;
 use crate::replica::Replica;
 use crate::status;
 
-/// How long a purge waits, or one attempt at a seek or a drop. Those are then tried again.
+/// How long a purge waits, or one attempt at a seek or a drop, which are then tried again.
 const ATTEMPT_WAIT: Duration = Duration::from_secs(2);
 
 /// Returns when the command may be proposed, which is at once unless it drops a queue.
@@ -54,33 +54,8 @@ pub(crate) async fn wait_before(
 /// Gives the dead letters and moved messages that are leaving a queue a moment to arrive, but at most
 /// `limit`. Returns whether they have.
 pub(crate) async fn wait_before_purge(replica: &Replica, uid: QueueUid, limit: Duration) -> bool {
-    let all = replica.group.read(|machine| {
-        // The backlog of a queue that forwards is what the purge is meant to stop.
-        let forwards = machine.queue_settings(uid).is_some_and(|(settings, _)| settings.forward_to_uid != 0);
-        let all = machine.departures(uid).into_iter();
-        all.filter(|one| one.route.source == uid && !one.is_binding && !forwards).collect::<Vec<_>>()
-    });
+    let all = replica.group.read(|machine| machine.dead_letter_departures(uid));
     wait_for_arrival(replica, &all, ATTEMPT_WAIT.min(limit)).await
-}
-
-/// Returns when a subscription has no dead letters or moved messages left that were leaving at the call.
-///
-/// # Errors
-/// `UNAVAILABLE` if they do not arrive within `limit`. Unlike a purge, a seek is not meant to discard them.
-pub(crate) async fn wait_before_seek(
-    replica: &Replica,
-    uid: QueueUid,
-    limit: Duration,
-) -> Result<(), Status> {
-    // A new leader may not have applied a reject that its predecessor confirmed.
-    linearize(replica, limit).await?;
-    if wait_before_purge(replica, uid, limit).await {
-        return Ok(());
-    }
-    Err(status::unavailable(
-        "dead letters or moved messages of the subscription wait for a target that is full or unreachable: \
-         make room there, or purge the subscription to discard them",
-    ))
 }
 
 /// Returns whether all have arrived within `limit`.

@@ -4,7 +4,7 @@
 use super::{Machine, invalid, mark_touched, queue_gone, queue_migration};
 use crate::command::{CommandKind, Hold, Purge, QueueKind, Receive, Seek, Send, TopicPositionKind};
 use crate::effects::Effects;
-use crate::feature_level::{ENDS_LEVEL, HOLDS_LEVEL, STANDALONE_LEVEL};
+use crate::feature_level::{ENDS_LEVEL, FINISHED_TRANSFERS_LEVEL, HOLDS_LEVEL, STANDALONE_LEVEL};
 use crate::ids::QueueUid;
 use crate::queue::{ApplyContext, Queue};
 use crate::reply::{Rejection, Reply};
@@ -233,6 +233,9 @@ impl Machine {
     }
 
     fn seek(&mut self, seek: &Seek, effects: &mut Effects) -> Reply {
+        if self.level >= FINISHED_TRANSFERS_LEVEL && !self.dead_letter_departures(seek.uid).is_empty() {
+            return Reply::Rejected(Rejection::QueueFull("dead letters are leaving the subscription".into()));
+        }
         // A backlog is copied first, because the other subscription cannot be borrowed while this one is
         // changed.
         let mut copy = None;

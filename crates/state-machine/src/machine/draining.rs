@@ -49,6 +49,16 @@ impl Machine {
         all
     }
 
+    /// The [`Self::departures`] of a queue or subscription that are dead letters or moved messages. Unlike
+    /// the backlog of one that forwards, they have left it as far as clients know.
+    #[must_use]
+    pub fn dead_letter_departures(&self, uid: QueueUid) -> Vec<Departures> {
+        let Some(queue) = self.queues.get(&uid) else { return Vec::new() };
+        let mut all = self.departures(uid);
+        all.retain(|one| !one.is_binding && one.route.target != queue.settings().forward_to_uid);
+        all
+    }
+
     /// Makes a queue drain instead of being dropped, if it must. Returns whether it stays.
     pub(super) fn drain_before_drop(&mut self, command: DropQueue, effects: &mut Effects) -> bool {
         if self.level < FINISHED_TRANSFERS_LEVEL || command.inboxes_digest.is_none() {

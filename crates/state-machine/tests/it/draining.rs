@@ -5,8 +5,8 @@ use phalanx_state_machine::books::EndReason;
 use phalanx_state_machine::catalog::{Catalog, Draining};
 use phalanx_state_machine::command::{
     CommandKind, ConfirmQueue, CreateQueue, DeleteQueue, DeliveryOptions, DropQueue, ForgetSources,
-    MoveMessages, NewMessage, ParkUndeliverable, PutQueue, QueueKind, QueueSettings, Receive, Send, Source,
-    Tick, Transfer, TransferMessage, Transferred,
+    MoveMessages, NewMessage, ParkUndeliverable, PutQueue, QueueKind, QueueSettings, Receive, Seek, Send,
+    Source, Tick, TopicPosition, TopicPositionKind, Transfer, TransferMessage, Transferred,
 };
 use phalanx_state_machine::feature_level::{FINISHED_TRANSFERS_LEVEL, LEVEL};
 use phalanx_state_machine::limits::{FORWARD_WINDOW_MESSAGES, SOURCES_MAX, TOMBSTONES_MAX};
@@ -69,6 +69,12 @@ impl Shard {
         self.apply(CommandKind::Send(Send { uid, messages, ..Send::default() }))
     }
 
+    fn receive_one(&mut self) -> Reply {
+        let receive =
+            Receive { uid: SOURCE, consumer: id(1), request: id(2), messages_max: 1, ..Receive::default() };
+        self.apply(CommandKind::Receive(receive))
+    }
+
     fn move_out(&mut self, sequences: Vec<u64>) {
         self.apply(CommandKind::MoveMessages(MoveMessages { uid: SOURCE, target: TARGET, sequences }));
     }
@@ -115,15 +121,13 @@ fn a_deleted_queue_keeps_only_what_is_on_its_way_out_and_serves_nobody() {
     shard.send(SOURCE, 5, None);
     shard.send(SOURCE, 1, Some(60_000));
     shard.move_out(vec![2, 4]);
-    let receive =
-        Receive { uid: SOURCE, consumer: id(1), request: id(2), messages_max: 1, ..Receive::default() };
-    shard.apply(CommandKind::Receive(receive.clone()));
+    shard.receive_one();
     let applied = shard.driver.apply(vec![drop_queue(SOURCE)]);
     assert_eq!(applied.replies, [Reply::Draining]);
     assert!(applied.effects.contains(&Effect::QueueGone { uid: SOURCE }));
     assert_eq!(shard.apply(drop_queue(SOURCE)), Reply::Draining);
     assert_eq!((shard.books(), shard.reported()), ([2, 0, 4], vec![]));
-    assert_eq!([shard.send(SOURCE, 1, None), shard.apply(CommandKind::Receive(receive))], [GONE, GONE]);
+    assert_eq!([shard.send(SOURCE, 1, None), shard.receive_one()], [GONE, GONE]);
     assert_eq!(shard.apply(transfer(SOURCE, 9, 0)), GONE);
     assert_eq!((shard.transfer_all(), shard.reported()), (vec![2, 4], vec![SOURCE]));
     assert_eq!(shard.apply(drop_queue(SOURCE)), Reply::Done);
@@ -139,6 +143,38 @@ fn below_the_level_a_drop_is_applied_as_older_replicas_apply_it() {
     shard.move_out(vec![1]);
     assert_eq!(shard.apply(drop_queue(SOURCE)), Reply::Done);
     assert_eq!(shard.apply(forget(vec![SOURCE])), Reply::Rejected(Rejection::Unsupported));
+}
+
+#[test]
+fn a_seek_is_rejected_while_messages_are_leaving_the_subscription() {
+    for (level, is_rejected) in [(FINISHED_TRANSFERS_LEVEL - 1, false), (FINISHED_TRANSFERS_LEVEL, true)] {
+        let mut shard = Shard { driver: Driver::new(SHARD), rows: Rows::default() };
+        shard.driver.level = level;
+        let topic = PutQueue { uid: TOPIC, version: 1, kind: QueueKind::Topic.into(), ..PutQueue::default() };
+        let subscription = PutQueue {
+            uid: SOURCE,
+            kind: QueueKind::Subscription.into(),
+            source: Some(Source { topic: TOPIC, ..Source::default() }),
+            ..topic.clone()
+        };
+        for put in [topic, subscription] {
+            assert_eq!(shard.apply(CommandKind::PutQueue(put)), Reply::Done);
+        }
+        // Only a pulled message can be moved. With a priority, one receive pulls all of them.
+        let options = Some(Box::new(DeliveryOptions { priority: 1, ..DeliveryOptions::default() }));
+        let messages = vec![NewMessage { options, ..NewMessage::default() }; 2];
+        shard.apply(CommandKind::Send(Send { uid: TOPIC, messages, ..Send::default() }));
+        shard.receive_one();
+        shard.move_out(vec![2]);
+        let position = TopicPosition { kind: Some(TopicPositionKind::Latest(true)) };
+        let seek = CommandKind::Seek(Seek { uid: SOURCE, position });
+        assert_eq!(
+            matches!(shard.apply(seek.clone()), Reply::Rejected(Rejection::QueueFull(_))),
+            is_rejected
+        );
+        assert_eq!(shard.transfer_all().len(), usize::from(is_rejected));
+        assert_eq!(shard.apply(seek), Reply::Position { sequence: 3 });
+    }
 }
 
 #[test]

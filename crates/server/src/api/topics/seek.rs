@@ -7,7 +7,8 @@ use phalanx_proto::v1;
 use phalanx_state_machine::catalog::QueueEntry;
 use phalanx_state_machine::command::{Backlog, CommandKind, Seek, TopicPosition, TopicPositionKind};
 use phalanx_state_machine::feature_level::{ENDS_LEVEL, STANDALONE_LEVEL};
-use phalanx_state_machine::reply::Reply;
+use phalanx_state_machine::reply::{Rejection, Reply};
+use tokio::time::Instant;
 use tonic::{Response, Status};
 
 use super::SUBSCRIPTION;
@@ -33,14 +34,31 @@ pub(super) async fn seek(
             let waited = tokio::time::timeout_at(call.deadline, matched).await;
             waited.map_err(|_| status::unavailable("the backlog is still being matched after a seek"))?;
         }
-        departures::wait_before_seek(&replica, entry.uid, time_left(call.deadline) / 2).await?;
-        let seek = CommandKind::Seek(Seek { uid: entry.uid, position: position.clone() });
-        match submit(&replica, call.deadline, seek).await? {
-            Reply::Position { sequence } => Ok(v1::SeekSubscriptionResponse { sequence }),
-            other => Err(status::unexpected_reply(other)),
-        }
+        let seek = Seek { uid: entry.uid, position: position.clone() };
+        let sequence = submit_between_departures(&replica, call.deadline, seek).await?;
+        Ok(v1::SeekSubscriptionResponse { sequence })
     };
     call.at_queue(&name, SUBSCRIPTION, CallKind::Write, serve).await
+}
+
+/// Seeks at a moment when no dead letter is leaving the subscription, because the seek would discard it. It
+/// gives up early, so that the caller learns the reason.
+async fn submit_between_departures(replica: &Replica, deadline: Instant, seek: Seek) -> Result<u64, Status> {
+    let last_attempt_at = Instant::now() + time_left(deadline) / 2;
+    // A new leader may not have applied a reject that its predecessor confirmed.
+    catalog_reader::linearize(replica, time_left(deadline)).await?;
+    while departures::wait_before_purge(replica, seek.uid, time_left(last_attempt_at)).await {
+        match submit(replica, deadline, CommandKind::Seek(seek.clone())).await? {
+            Reply::Position { sequence } => return Ok(sequence),
+            Reply::Rejected(Rejection::QueueFull(_)) if Instant::now() < last_attempt_at => {}
+            Reply::Rejected(Rejection::QueueFull(_)) => break,
+            other => return Err(status::unexpected_reply(other)),
+        }
+    }
+    Err(status::unavailable(
+        "dead letters or moved messages are leaving the subscription: make room in their target and stop the \
+         consumers that reject, or purge the subscription to discard them",
+    ))
 }
 
 /// Resolves a `Place` to a position in the topic. `moved` is the name of the subscription that seeks, or
