@@ -1,42 +1,23 @@
-//! Transfers messages from a shard to their target queues: the messages of bindings, dead letters, and
-//! messages that are moved, forwarded, or sent by a transaction. This is the transactional outbox pattern: a
-//! message stays in its source until the target has it.
-//!
-//! A *route* is a pair of a source and a target queue. Each route has at most one task on the source's
-//! leader, which works page by page: it proposes `Transfer` on the target's shard, and then `Transferred` on
-//! its own. After a failure, this leader or the next one retries the page. The target remembers its position
-//! and drops what it already has, so each message arrives exactly once.
-//!
-//! A target that is full, deleted or unreachable blocks only the routes to it. To ensure this, the number of
-//! concurrent routes to one shard is limited, and a failed route backs off and restarts with a single
-//! message. If the target of dead letters or moved messages was deleted, they are parked in their source
-//! queue.
+//! Transfers one page of a route: reads it, proposes it on the target's shard, and tells the source.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::panic::AssertUnwindSafe;
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::future::{FutureExt as _, OptionFuture};
-use parking_lot::Mutex;
+use futures::future::FutureExt as _;
 use phalanx_proto::v1;
-use phalanx_state_machine::catalog::{Catalog, QueueEntry, QueueState};
 use phalanx_state_machine::command::{
     Command, CommandKind, ParkUndeliverable, Transfer, TransferMessage, TransferTimes, Transferred,
 };
 use phalanx_state_machine::ids::{QueueUid, RaftGroupId};
-use phalanx_state_machine::limits::{DRAINING_PREFIX, MessageLimits};
+use phalanx_state_machine::limits::MessageLimits;
 use phalanx_state_machine::machine::{OutboxMessage, OutboxPage, TransferInfo, TransferRoute};
 use phalanx_state_machine::reply::LeaveReason;
 use phalanx_state_machine::wall_clock::WallClock;
 use prost::Message as _;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::task::JoinSet;
-use tokio::time::Instant;
 use tonic::Status;
 
-use crate::convert;
+use super::target::{TargetSettings, target_shard};
+use super::{TargetLimits, TransferError};
 use crate::leader_tasks::dead_letter_headers::{self, DeliveryTimes, SourcePosition};
 use crate::leader_tasks::forwarded_id::forwarded_id;
 use crate::replica::Replica;
@@ -47,217 +28,16 @@ use crate::routing::{catalog_reader, clock_shift, dependencies};
 use crate::stats::books::time_of_day_ms;
 use crate::status::{self, Reason};
 
-/// Maximum number of routes of one shard that are served concurrently.
-const ROUTES_MAX: usize = 16;
-/// Maximum number of concurrent routes to the same shard, so that an unresponsive shard leaves slots for the
-/// others.
-const ROUTES_PER_SHARD_MAX: usize = 4;
-/// Number of pages after which a route gives its slot to another one.
-const PAGES_PER_TURN: usize = 16;
-/// Maximum number of messages in one page.
-const PAGE_MESSAGES: usize = 1_024;
 /// Maximum payload bytes in one page. A larger message is a page of its own.
 const PAGE_BYTES: u64 = 1024 * 1024;
 /// Timeout for the target's leader to accept one page.
 const PAGE_DEADLINE: Duration = Duration::from_secs(5);
-/// Initial back-off of a route after a failure.
-const BACKOFF_MIN: Duration = Duration::from_millis(20);
-/// Maximum back-off. The back-off doubles with each failure, and resets when messages were transferred.
-const BACKOFF_MAX: Duration = Duration::from_secs(1);
-/// Back-off of a binding whose target was deleted. It is long, because only an operator can resolve this.
-const BACKOFF_TARGET_GONE: Duration = Duration::from_secs(30);
-/// Back-off of a route whose target shard already has [`ROUTES_PER_SHARD_MAX`] other routes in progress.
-const BACKOFF_TARGET_BUSY: Duration = Duration::from_millis(50);
 /// How long a deleted binding may wait for a full target while its backlog takes room in its topic, ms.
 const DELETED_BINDING_WAIT_MS: u64 = 1_000;
-/// Number of back-off entries above which those of routes without messages are removed.
-const BACKOFF_ENTRIES_MAX: usize = 1_024;
-
-/// Transfers messages whenever this node leads the group, until the node stops.
-pub async fn run(state: Arc<NodeState>, replica: Arc<Replica>) {
-    let work = replica.while_leading(|| run_as_leader(&state, &replica));
-    state.stop.run_until_cancelled(work).await;
-}
-
-/// The back-off state of a route after a failure.
-#[derive(Clone, Copy)]
-struct Backoff {
-    until: Instant,
-    length: Duration,
-    /// Whether only an operator can resolve the failure.
-    waits_for_operator: bool,
-}
-
-/// Schedules the routes: starts a task for each route with waiting messages, within the limits. Returns only
-/// when the group has stopped. The caller cancels it when leadership ends, which aborts all its tasks.
-async fn run_as_leader(state: &Arc<NodeState>, replica: &Arc<Replica>) {
-    let mut outgoing = replica.outgoing_count.clone();
-    let mut transfers: JoinSet<(TransferRoute, TransferRun)> = JoinSet::new();
-    let mut busy = BTreeSet::new();
-    let mut backoffs: BTreeMap<TransferRoute, Backoff> = BTreeMap::new();
-    let target_limits = Arc::new(TargetLimits::default());
-    // The search for routes continues after the last one that was started, so that routes take turns.
-    let mut last = TransferRoute { source: 0, target: 0 };
-    loop {
-        outgoing.borrow_and_update();
-        let now = Instant::now();
-        let free_slots = ROUTES_MAX - transfers.len();
-        let startable = replica.group.read(|machine| {
-            let is_over = |route: &TransferRoute, backoff: &Backoff| {
-                backoff.until <= now
-                    || (backoff.waits_for_operator && machine.draining_since_ms(route.source).is_some())
-            };
-            machine.pending_routes(last, free_slots, |route| {
-                !busy.contains(route) && backoffs.get(route).is_none_or(|backoff| is_over(route, backoff))
-            })
-        });
-        for route in startable {
-            last = route;
-            busy.insert(route);
-            let state = Arc::clone(state);
-            let replica = Arc::clone(replica);
-            let target_limits = Arc::clone(&target_limits);
-            // A route that has failed is probed with a single message first.
-            let page = if backoffs.contains_key(&route) { 1 } else { PAGE_MESSAGES };
-            transfers.spawn(async move {
-                let run = transfer_pages(&state, &replica, &target_limits, route, page);
-                let run = AssertUnwindSafe(run).catch_unwind().await;
-                (route, run.unwrap_or_else(|_| TransferRun::panicked()))
-            });
-        }
-        let next = backoffs.values().map(|backoff| backoff.until).filter(|until| *until > now).min();
-        tokio::select! {
-            changed = outgoing.changed() => if changed.is_err() { return },
-            Some(done) = transfers.join_next() => {
-                // The tasks catch their panics, so a join error means that the runtime is shutting down.
-                let Ok((route, result)) = done else { return };
-                busy.remove(&route);
-                match result.outcome {
-                    Ok(()) => drop(backoffs.remove(&route)),
-                    Err(stop) => back_off(&mut backoffs, replica, route, result.taken > 0, &stop),
-                }
-                if backoffs.len() > BACKOFF_ENTRIES_MAX {
-                    replica.group.read(|machine| backoffs.retain(|route, _| machine.is_route_pending(*route)));
-                }
-            }
-            Some(()) = OptionFuture::from(next.map(tokio::time::sleep_until)) => {}
-        }
-    }
-}
-
-/// Sets a route's back-off after a failure. It logs only the first failure of a series.
-fn back_off(
-    backoffs: &mut BTreeMap<TransferRoute, Backoff>,
-    replica: &Replica,
-    route: TransferRoute,
-    has_progress: bool,
-    reason: &TransferError,
-) {
-    let group_id = replica.id();
-    let uid = route.source;
-    let is_draining = replica.group.read(|machine| machine.draining_since_ms(uid).is_some());
-    let earlier = backoffs.get(&route).copied();
-    let before = earlier.map_or(Duration::ZERO, |backoff| backoff.length);
-    let waits_for_operator = !is_draining
-        && matches!(reason, TransferError::Failed(error) if status::has_reason(error, Reason::QueueGone));
-    let length = match reason {
-        TransferError::TargetBusy => BACKOFF_TARGET_BUSY,
-        TransferError::Failed(_) if waits_for_operator => BACKOFF_TARGET_GONE,
-        TransferError::Failed(_) if has_progress => BACKOFF_MIN,
-        TransferError::Failed(_) => (before * 2).clamp(BACKOFF_MIN, BACKOFF_MAX),
-    };
-    backoffs.insert(route, Backoff { until: Instant::now() + length, length, waits_for_operator });
-    if waits_for_operator && !earlier.is_some_and(|backoff| backoff.waits_for_operator) {
-        let message = "the target of a binding was deleted: its messages wait until you delete the \
-                       binding, or for IBM MQ and SNS until you create the queue again";
-        tracing::warn!(group_id, uid, message);
-    } else if let TransferError::Failed(error) = reason
-        && is_draining
-        && length == BACKOFF_MAX
-        && before != BACKOFF_MAX
-    {
-        let queue = format!("{DRAINING_PREFIX}{uid}");
-        let message =
-            "messages of a deleted queue wait for their target: to discard them, delete it under this name";
-        tracing::warn!(group_id, queue, target = route.target, why = error.message(), message);
-    } else if let TransferError::Failed(error) = reason
-        && before.is_zero()
-    {
-        tracing::debug!(group_id, uid, message = error.message(), "transfer failed; backing off");
-    }
-}
-
-/// Why a route could not continue.
-enum TransferError {
-    /// Too many routes to the target's shard are being served.
-    TargetBusy,
-    Failed(Status),
-}
-
-impl From<Status> for TransferError {
-    fn from(error: Status) -> Self {
-        Self::Failed(error)
-    }
-}
-
-/// Limits the number of concurrent routes to each target shard.
-#[derive(Default)]
-struct TargetLimits(Mutex<BTreeMap<RaftGroupId, Arc<Semaphore>>>);
-
-impl TargetLimits {
-    /// Takes a permit for a route to this shard, without waiting.
-    ///
-    /// # Errors
-    /// `TargetBusy` if all permits are taken.
-    fn try_acquire(&self, group: RaftGroupId) -> Result<OwnedSemaphorePermit, TransferError> {
-        let mut semaphores = self.0.lock();
-        let semaphore =
-            semaphores.entry(group).or_insert_with(|| Arc::new(Semaphore::new(ROUTES_PER_SHARD_MAX)));
-        Arc::clone(semaphore).try_acquire_owned().map_err(|_| TransferError::TargetBusy)
-    }
-}
-
-/// Result of one turn of a route.
-struct TransferRun {
-    /// Number of transferred messages.
-    taken: usize,
-    outcome: Result<(), TransferError>,
-}
-
-impl TransferRun {
-    /// The result of a turn that panicked. The route backs off as after any other failure.
-    fn panicked() -> Self {
-        Self { taken: 0, outcome: Err(status::internal("the transfer panicked").into()) }
-    }
-}
-
-/// Runs one turn of a route, of up to [`PAGES_PER_TURN`] pages. The first page has at most `page` messages.
-/// Each further page may have twice as many as the target accepted of the previous one, so the size adapts to
-/// a nearly full target.
-async fn transfer_pages(
-    state: &NodeState,
-    replica: &Replica,
-    target_limits: &TargetLimits,
-    route: TransferRoute,
-    mut page: usize,
-) -> TransferRun {
-    let mut taken = 0;
-    for _ in 0..PAGES_PER_TURN {
-        match transfer_page(state, replica, target_limits, route, page).await {
-            Ok(0) => return TransferRun { taken, outcome: Ok(()) },
-            Ok(count) => {
-                taken += count;
-                page = (2 * count).min(PAGE_MESSAGES);
-            }
-            Err(stop) => return TransferRun { taken, outcome: Err(stop) },
-        }
-    }
-    TransferRun { taken, outcome: Ok(()) }
-}
 
 /// Transfers one page. Returns 0 if no message is waiting. Otherwise it returns a positive count, normally of
 /// the transferred messages, from which the caller sizes the next page.
-async fn transfer_page(
+pub(super) async fn transfer_page(
     state: &NodeState,
     replica: &Replica,
     target_limits: &TargetLimits,
@@ -465,91 +245,6 @@ async fn dead_letter_rejected(
     };
     propose(replica, CommandKind::ParkUndeliverable(command)).await?;
     Ok(count)
-}
-
-/// The settings of a route's target and source that the sender of a transfer must apply.
-struct TargetSettings {
-    /// The target's default delay, for messages without a delay of their own.
-    delay_ms: u64,
-    /// The longest time to live that a forwarded message keeps as its own, ms; 0 = no limit.
-    forwarded_ttl_ms_max: u64,
-    /// The headers from which a forwarded message gets its deduplication id. Empty if it gets none.
-    forward_dedup_by: String,
-    /// Whether the target is a part of a partitioned queue, where deduplication is scoped to an ordering
-    /// group.
-    is_part: bool,
-    /// Whether the target requires an ordering key, and the source dead-letters the messages that lack one.
-    dead_letters_ungrouped: bool,
-    /// Whether the source dead-letters the messages that it cannot forward.
-    dead_letters_rejected: bool,
-}
-
-impl TargetSettings {
-    fn dedup_hash(&self, id: &str, group: &[u8]) -> Option<phalanx_state_machine::ids::Id128> {
-        let hash = convert::dedup_hash(id)?;
-        Some(if self.is_part { convert::dedup_hash_in_group(hash, group) } else { hash })
-    }
-}
-
-/// Looks up the target's shard and settings in this node's copy of the catalog. Fails with `QUEUE_GONE` if
-/// the target accepts no messages any more, and with `UNAVAILABLE` if a retry may succeed.
-fn target_shard(
-    state: &NodeState,
-    source: QueueUid,
-    target: QueueUid,
-) -> Result<(RaftGroupId, TargetSettings), Status> {
-    state.catalog().group.read(|machine| {
-        let catalog = machine.catalog_state();
-        if catalog.is_some_and(|catalog| awaits_arrivals(catalog, source, target)) {
-            return Err(status::unavailable("the target is being deleted"));
-        }
-        let is_closed_subscription = |entry: &QueueEntry| {
-            let topic = entry.source.as_ref().and_then(|source| catalog?.queue(source.topic));
-            topic.is_some_and(|topic| topic.settings.topic_deleted || topic.settings.compact)
-        };
-        match catalog.filter(|catalog| catalog.takes_transfers(target)).and_then(|all| all.queue(target)) {
-            Some(entry) if is_closed_subscription(entry) => {
-                Err(status::new(Reason::QueueGone, "the target's topic does not accept moved messages"))
-            }
-            Some(entry) => {
-                let source = catalog.and_then(|catalog| catalog.queue(source)).map(|row| &row.settings);
-                let dead_letters_rejected = source.is_some_and(|source| {
-                    source.targets_by_name && source.dead_letter_uid != 0 && !source.dead_letter_deleted
-                });
-                let is_by_name = source.is_some_and(|source| source.targets_by_name);
-                let forward_dedup_by = entry.settings.forward_dedup_by.clone();
-                Ok((
-                    entry.group,
-                    TargetSettings {
-                        delay_ms: entry.settings.delay_ms,
-                        forwarded_ttl_ms_max: if is_by_name { entry.settings.message_ttl_ms } else { 0 },
-                        forward_dedup_by,
-                        is_part: entry.part().is_some(),
-                        dead_letters_ungrouped: entry.settings.requires_group && dead_letters_rejected,
-                        dead_letters_rejected,
-                    },
-                ))
-            }
-            None if catalog.is_some_and(|catalog| catalog.is_deleted(target)) => {
-                Err(status::new(Reason::QueueGone, "the target queue was deleted"))
-            }
-            None => Err(status::unavailable("this node does not know the target queue yet")),
-        }
-    })
-}
-
-/// Whether the source has yet to learn which messages its deleted target has received: see
-/// `control::queue_drop`. Parking them before that could duplicate messages that did arrive.
-fn awaits_arrivals(catalog: &Catalog, source: QueueUid, target: QueueUid) -> bool {
-    let is_closing = |row: &QueueEntry| {
-        if row.state() == QueueState::Deleting {
-            return !row.is_draining() && !catalog.awaits_dead_letters(row);
-        }
-        row.settings.topic_deleted && row.confirmed_version < row.version
-    };
-    let topic = catalog.queue(target).and_then(|row| catalog.queue(row.source.as_ref()?.topic));
-    catalog.queue(target).into_iter().chain(topic).any(is_closing)
-        || catalog.queue(source).is_some_and(|row| row.arrivals.iter().any(|one| one.target == target))
 }
 
 /// A page whose payloads have been read.
