@@ -48,6 +48,15 @@ impl DamagedLogJson {
     }
 }
 
+fn note_damaged_logs(logs: &[DamagedLogJson]) {
+    for log in logs {
+        note(&log.describe());
+    }
+    if !logs.is_empty() {
+        note("older messages are missing too if they were moved or dead-lettered there in those entries");
+    }
+}
+
 #[derive(Serialize)]
 struct ShardJson {
     shard: u64,
@@ -90,10 +99,7 @@ pub async fn run(args: RecoverArgs, common: &CommonArgs) -> Outcome {
         why: missing.why,
     });
     let damaged_logs: Vec<_> = damaged_logs.collect();
-    damaged_logs.iter().for_each(|log| note(&log.describe()));
-    if !damaged_logs.is_empty() {
-        note("older messages are missing too if they were moved or dead-lettered there in those entries");
-    }
+    note_damaged_logs(&damaged_logs);
     if !doubtful.is_empty() {
         note(
             "fewer than a majority of the replicas were found intact: the latest messages may be missing from the backup",
