@@ -16,6 +16,7 @@ use super::head::{GROUP_RECORD_BYTES_MAX, GroupLogState};
 use super::index::EntryLocation;
 use super::log_state::LogState;
 use super::move_forward::MovedEntry;
+use super::newest::NewestFile;
 use super::options::WalOptions;
 use super::record::{self, FLAG_POSITION, RecordHeader, RecordKind};
 use super::shared::{LogAction, LogOperation, WrittenEntry};
@@ -44,6 +45,8 @@ pub(super) struct Committer {
     pub(super) log_state: LogState,
     /// The file of the current segment.
     pub(super) file: Arc<dyn DiskFile>,
+    /// Names the current segment.
+    pub(super) newest: NewestFile,
     /// The sequence number of the next batch. Recovery uses these numbers to detect a missing batch.
     pub(super) next_batch_number: u64,
     /// The incarnation of the next segment.
@@ -86,6 +89,7 @@ impl Committer {
     pub(super) fn new(
         log_state: LogState,
         file: Arc<dyn DiskFile>,
+        newest: NewestFile,
         next_batch_number: u64,
         next_incarnation: u64,
         options: &WalOptions,
@@ -93,6 +97,7 @@ impl Committer {
         Self {
             log_state,
             file,
+            newest,
             next_batch_number,
             next_incarnation,
             segment_bytes: options.segment_bytes,

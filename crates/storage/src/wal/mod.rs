@@ -36,6 +36,7 @@ mod lending;
 pub mod log_state;
 mod mend;
 mod move_forward;
+mod newest;
 mod options;
 mod read;
 mod record;

@@ -21,6 +21,7 @@ use super::committer::Committer;
 use super::head::NodeQuarantine;
 use super::inventory::{Inventory, SlotUse};
 use super::log_state::LogState;
+use super::newest::NewestFile;
 use super::options::WalOptions;
 use super::shared::Shared;
 use super::slots::{Files, Slots, quarantined_name, released_name, slot_name, slot_of, slot_of_released};
@@ -48,6 +49,9 @@ struct LogFiles {
     inventory: Inventory,
     /// Whether the inventory on disk equals `inventory`.
     inventory_is_current: bool,
+    newest_file: NewestFile,
+    /// An incarnation that the log is known to have reached.
+    reached: u64,
 }
 
 /// Locks `dir`, recovers the log in it, and starts a new segment.
@@ -135,8 +139,15 @@ fn scan_directory(disk: &dyn Disk, dir: &Path, options: &WalOptions) -> Result<L
     for (slot, file) in &files {
         probes.insert(*slot, scan::probe(&**file, *slot, inventory.segment_bytes)?);
     }
+    let newest_file = NewestFile::open(disk, dir, &names)?;
+    let reached = newest_file.read()?;
+    if probes.values().all(|probe| probe.newest().0 < reached) {
+        for (slot, probe) in &mut probes {
+            probe.look_behind_head(&*files[slot])?;
+        }
+    }
     let inventory_is_current = loaded.as_ref() == Some(&inventory);
-    Ok(LogFiles { probes, files, missing, inventory, inventory_is_current })
+    Ok(LogFiles { probes, files, missing, inventory, inventory_is_current, newest_file, reached })
 }
 
 impl LogFiles {
@@ -210,14 +221,17 @@ impl LogFiles {
     }
 
     fn missing_file_error(&self) -> Option<String> {
-        let slot = self.missing.first()?;
-        Some(format!("segment file {} is missing", slot_name(*slot)))
+        if let Some(slot) = self.missing.first() {
+            return Some(format!("segment file {} is missing", slot_name(*slot)));
+        }
+        let is_lost = self.probes.values().all(|probe| probe.newest().0 < self.reached);
+        (is_lost && self.reached > 0).then(|| "no file holds the newest segment".to_owned())
     }
 
     /// The highest incarnation and the highest batch number on this disk.
     fn highest_numbers(&self) -> (u64, u64) {
         let seen = || self.probes.values().map(SegmentProbe::newest);
-        (seen().map(|(i, _)| i).max().unwrap_or(0), seen().map(|(_, n)| n).max().unwrap_or(0))
+        (seen().map(|(i, _)| i).fold(self.reached, u64::max), seen().map(|(_, n)| n).max().unwrap_or(0))
     }
 
     /// The slots to take out of service during a node-wide quarantine: files from before the quarantine,
@@ -269,7 +283,8 @@ fn start(
 
     let moved = tail_copy::take_tail(&mut log_state, &groups, tail.as_ref(), options.segment_bytes);
     let file = slots.files[slot as usize].clone().expect("a free slot has a file");
-    let mut committer = Committer::new(log_state, file, last_number + 1, incarnation, &options);
+    let newest_file = found.newest_file.clone();
+    let mut committer = Committer::new(log_state, file, newest_file, last_number + 1, incarnation, &options);
     tail_copy::write_head(&mut committer, slot, &moved, tail.as_ref(), &mut groups);
     let mut shared = Shared::new(groups, committer.log_state.node_quarantine.as_ref());
     shared.files.clone_from(&slots.files);

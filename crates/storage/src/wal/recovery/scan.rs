@@ -57,6 +57,19 @@ impl SegmentProbe {
             Self::Damaged { newest_batch, .. } => newest_batch.unwrap_or((0, 0)),
         }
     }
+
+    /// Scans the whole file for a later segment than its first header shows.
+    pub(super) fn look_behind_head(&mut self, file: &dyn DiskFile) -> Result<(), Error> {
+        if let Some(found) = newest_batch(file, file.len()?)?.filter(|found| found.0 > self.newest().0) {
+            *self = Self::outdated(found);
+        }
+        Ok(())
+    }
+
+    /// A file whose head was not overwritten, although it has this batch of a later segment.
+    fn outdated(batch: (u64, u64)) -> Self {
+        Self::Damaged { newest_batch: Some(batch), why: "its head is outdated".into(), harmless: true }
+    }
 }
 
 /// Reads the file up to `bytes`, or to its end.
@@ -112,12 +125,7 @@ fn probe_head(file: &dyn DiskFile, header: &BatchHeader, bytes: u64) -> Result<S
         let count = file.read_at(header.extent(), &mut next)?;
         let next = BatchHeader::decode(&next[..count], header.extent());
         if let Some(next) = next.as_ref().filter(|next| next.incarnation > incarnation) {
-            let newest_batch = Some((next.incarnation, next.number));
-            return Ok(SegmentProbe::Damaged {
-                newest_batch,
-                why: "its head is outdated".into(),
-                harmless: true,
-            });
+            return Ok(SegmentProbe::outdated((next.incarnation, next.number)));
         }
         let is_proven = next.is_some_and(|next| next.incarnation == incarnation && next.number == number + 1);
         return Ok(SegmentProbe::Head(Head { incarnation, number, manifest, is_proven }));

@@ -224,25 +224,6 @@ fn j7_damage_among_the_entries_that_a_start_has_copied_costs_only_entries() {
     assert_eq!(check_only_entries_are_lost(&disk, &state, "the head"), 1);
 }
 
-#[test]
-fn j3_a_lost_write_of_the_newest_head_is_never_a_shorter_log() {
-    for lost_bytes in [512, 4096] {
-        let disk = SimDisk::new(1);
-        drop(nine_entries(&disk));
-        drop(open(&disk));
-        drop(open(&disk));
-        let path = file("00000001.seg");
-        let before = disk.contents(&path).unwrap();
-        let wal = open(&disk);
-        wal.append(1, entries(1, 9..=9, 1, 100), expect_ok()).unwrap();
-        commit_all(&wal);
-        drop(wal);
-        assert_ne!(disk.contents(&path).unwrap()[..lost_bytes], before[..lost_bytes], "it is used again");
-        disk.write_durably(&path, 0, &before[..lost_bytes]);
-        assert!(open(&disk).quarantined().node.is_some(), "{lost_bytes}");
-    }
-}
-
 fn segment_count(disk: &SimDisk) -> usize {
     disk.list(dir()).unwrap().iter().filter(|name| name.ends_with(".seg")).count()
 }

@@ -5,8 +5,8 @@ use phalanx_storage::disk::SimDisk;
 use phalanx_storage::wal::Wal;
 use std::path::PathBuf;
 
-/// Segment files and the inventory after the script below, without the zeros after the last batch.
-const FILES: [&str; 3] = ["00000000.seg", "00000001.seg", "inventory"];
+/// The files after the script below, without the zeros after the last batch.
+const FILES: [&str; 4] = ["00000000.seg", "00000001.seg", "inventory", "newest"];
 
 fn golden(name: &str) -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/golden").join(format!("wal-v1-{name}"))

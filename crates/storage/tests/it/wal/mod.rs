@@ -6,6 +6,7 @@ mod crash;
 mod faults;
 mod full;
 mod golden;
+mod lost_writes;
 mod move_forward;
 mod recycled;
 mod rot;
