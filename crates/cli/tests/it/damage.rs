@@ -352,6 +352,35 @@ async fn j7_forced_recovery_saves_all_but_a_page_that_is_overwritten() {
     assert_only_the_second_page_is_lost(&new).await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn j7_forced_recovery_names_a_damaged_replica_that_is_ahead_of_the_intact_one() {
+    let _beside_others = crate::MACHINE_LOCK.read().await;
+    let mut old = Rig::start(3).await;
+    for queue in ["jobs", "later"] {
+        old.client.admin().create_queue(queue, QueueSettings::default()).await.expect("a new queue");
+    }
+    old.client.send("jobs", (0..7).map(|number| body("jobs", number))).await.expect("they are sent");
+    old.find_value(2, label("jobs", 0).as_bytes()).await;
+    old.cluster.node(2).stop(DEADLINE).await.expect("it stops");
+    old.client.send("jobs", (7..22).map(|number| body("jobs", number))).await.expect("they are sent");
+    let (file, at) = old.find_value(1, label("jobs", 7).as_bytes()).await;
+    // That checkpoint is durable once the next one has begun.
+    old.client.send("later", (0..7).map(|number| body("later", number))).await.expect("they are sent");
+    old.find_value(1, label("later", 0).as_bytes()).await;
+    old.cluster.node(1).stop(DEADLINE).await.expect("it stops");
+    old.cluster.node(3).kill().await.expect("it was running");
+    flip_bit(&file, at + BODY_BYTES / 2);
+
+    let [first, second] = [1, 2].map(|node| old.cluster.node(node).data_dir().display().to_string());
+    let recover = format!("cluster recover --force --i-accept-data-loss -o json --file {first}/both.phx");
+    let (status, out) = old.shell.run(&format!("{recover} {first} {second}")).status_and_output();
+    assert_eq!(status, 0, "{out}");
+    let report: Value = serde_json::from_str(&out).unwrap_or_else(|error| panic!("{error}: {out}"));
+    assert!(report["shards"][0]["node"] == 2 && report["damaged_ahead"][0]["node"] == 1, "{report}");
+    let (new, _) = recovered(&mut old).await;
+    assert_only_the_second_page_is_lost(&new).await;
+}
+
 /// Large enough for a page of its own, whose body the checkpoint leaves in the log's segment.
 fn large_body(number: usize) -> Bytes {
     format!("{:.<60000}", label("large", number)).into()

@@ -97,6 +97,9 @@ pub struct RecoveryReport {
     /// Groups with entries that may have been acknowledged, but are only in a damaged log, and so not in the
     /// backup.
     pub damaged_logs: BTreeMap<RaftGroupId, MissingEntries>,
+    /// Shards of which another disk has later entries that may have been acknowledged, but a damaged
+    /// checkpoint, each with that disk's node.
+    pub damaged_ahead: BTreeMap<RaftGroupId, NodeId>,
     /// Queues and topics that the newest remaining catalog does not have yet. They are not in the backup.
     pub unknown_queues: Vec<String>,
 }
@@ -112,6 +115,7 @@ pub struct Recovery {
 struct OpenDisk {
     dir: PathBuf,
     node: NodeId,
+    wal: Arc<Wal>,
     groups: Arc<Groups>,
     replicas: Vec<ReplicaRecord>,
     /// The replicas that can be read only up to damage in their logs.
@@ -160,7 +164,7 @@ impl OpenDisk {
         let context = NodeContext {
             node: record.node,
             cluster,
-            wal,
+            wal: Arc::clone(&wal),
             engine: open_engine(dir)?,
             dialer: Arc::new(TcpDialer),
             executor: Arc::new(ThreadExecutor::start()?),
@@ -181,6 +185,7 @@ impl OpenDisk {
         Ok(Self {
             dir,
             node: record.node,
+            wal,
             groups,
             replicas,
             damaged_logs,
@@ -274,6 +279,7 @@ impl Recovery {
                 Ok(_) => {
                     recovery.report.incomplete.push(row.group);
                     recovery.report_damaged_log(row.group);
+                    recovery.report_damaged_ahead(row.group);
                 }
                 Err(why) => drop(lost.insert(row.group, why)),
             }
@@ -309,6 +315,18 @@ impl Recovery {
         let damaged = self.disks.iter().filter_map(|disk| disk.damaged_logs.get(&group));
         if let Some(furthest) = damaged.filter(|missing| end(missing) >= first).max_by_key(|one| end(one)) {
             self.report.damaged_logs.insert(group, MissingEntries { first, ..furthest.clone() });
+        }
+    }
+
+    /// Reports the replica of a shard that is furthest ahead of the chosen one. Using it would cost its
+    /// damaged pages, which the chosen one may have, so only the operator can weigh the two.
+    fn report_damaged_ahead(&mut self, group: RaftGroupId) {
+        let Some(chosen) = self.chosen.get(&group).filter(|_| group != CATALOG) else { return };
+        let holders = self.disks.iter().filter(|disk| disk.replica_of(group).is_some());
+        let readable = holders.filter(|disk| disk.wal.quarantine_of(group).is_none());
+        let ends = readable.filter_map(|disk| Some((disk.wal.state(group).last?, disk.node)));
+        if let Some((_, node)) = ends.filter(|(last, _)| *last > chosen.last()).max() {
+            self.report.damaged_ahead.insert(group, node);
         }
     }
 

@@ -1,5 +1,7 @@
 //! `phalanx cluster recover`: makes a backup from the data directories of stopped nodes.
 
+use std::collections::BTreeMap;
+
 use futures::StreamExt as _;
 use phalanx_server::backup::from_disks::{Recovery, RecoveryReport};
 use serde::Serialize;
@@ -24,6 +26,7 @@ struct RecoveredJson {
     unknown: Vec<String>,
     salvaged: Vec<u64>,
     damaged_logs: Vec<DamagedLogJson>,
+    damaged_ahead: Vec<ShardJson>,
 }
 
 /// The entries of a group that are not in the backup, because they are only in a damaged log.
@@ -63,11 +66,34 @@ struct ShardJson {
     node: u64,
 }
 
+fn shards_json(shards: BTreeMap<u64, u64>) -> Vec<ShardJson> {
+    shards.into_iter().map(|(shard, node)| ShardJson { shard, node }).collect()
+}
+
 #[derive(Serialize)]
 struct LostJson {
     shard: u64,
     why: String,
     queues: Vec<String>,
+}
+
+/// Says which shards are lost or damaged.
+fn note_shards(report: &RecoveryReport) {
+    for (shard, (why, queues)) in &report.lost {
+        let queues = if queues.is_empty() { "no queues".to_owned() } else { queues.join(", ") };
+        note(&format!("shard {shard} is lost ({why}); it had {queues}"));
+    }
+    for shard in &report.salvaged {
+        note(&format!(
+            "shard {shard} has lost some bodies: after the restore, `phalanx cluster scrub` names them"
+        ));
+    }
+    for (shard, node) in &report.damaged_ahead {
+        note(&format!(
+            "node {node} has later messages of shard {shard}, but its copy is damaged, so they are not in \
+             this backup: to save what is readable, run the command again with only that node's disk"
+        ));
+    }
 }
 
 /// Runs `phalanx cluster recover`. clap has checked that `--force` and `--i-accept-data-loss` were given.
@@ -82,16 +108,9 @@ pub async fn run(args: RecoverArgs, common: &CommonArgs) -> Outcome {
         unknown_queues: unknown,
         salvaged,
         damaged_logs,
+        damaged_ahead,
     } = recovery.report().clone();
-    for (shard, (why, queues)) in &lost {
-        let queues = if queues.is_empty() { "no queues".to_owned() } else { queues.join(", ") };
-        note(&format!("shard {shard} is lost ({why}); it had {queues}"));
-    }
-    for shard in &salvaged {
-        note(&format!(
-            "shard {shard} has lost some bodies: after the restore, `phalanx cluster scrub` names them"
-        ));
-    }
+    note_shards(recovery.report());
     let damaged_logs = damaged_logs.into_iter().map(|(group, missing)| DamagedLogJson {
         group,
         first_missing: missing.first,
@@ -125,12 +144,13 @@ pub async fn run(args: RecoverArgs, common: &CommonArgs) -> Outcome {
     let json = RecoveredJson {
         created: created?,
         cluster: cluster.to_string(),
-        shards: shards.into_iter().map(|(shard, node)| ShardJson { shard, node }).collect(),
+        shards: shards_json(shards),
         lost: lost.into_iter().map(|(shard, (why, queues))| LostJson { shard, why, queues }).collect(),
         doubtful,
         unknown,
         salvaged,
         damaged_logs,
+        damaged_ahead: shards_json(damaged_ahead),
     };
     show(common.output, &json, || {
         let Created { file, bytes, .. } = &json.created;
