@@ -116,10 +116,10 @@ async fn drain(client: &Client, queue: &str) -> Vec<String> {
                 return bodies;
             }
         }
-        for delivery in deliveries {
-            bodies.push(String::from_utf8(delivery.body().to_vec()).expect("text"));
-            delivery.ack().await.expect("the lease is long enough");
-        }
+        bodies.extend(deliveries.iter().map(|one| String::from_utf8(one.body().to_vec()).expect("text")));
+        // One after the other, the acks could outlast the lease.
+        let acks = deliveries.into_iter().map(|delivery| delivery.ack());
+        futures::future::try_join_all(acks).await.expect("the lease is long enough");
     }
 }
 

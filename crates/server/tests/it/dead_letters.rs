@@ -7,7 +7,7 @@ use phalanx_client::{
     Client, DeadLetterReason, Error, Message, ParkedReason, Peek, QueueSettings, RejectDetails,
     SubscriptionSettings, TopicSettings,
 };
-use phalanx_state_machine::limits::HOPS_MAX;
+use phalanx_state_machine::limits::{HOPS_MAX, LEASE_MAX_MS};
 
 use crate::message_calls::move_leader;
 use crate::support::{TestCluster, eventually};
@@ -38,7 +38,8 @@ async fn near_and_far(client: &Client) -> [(String, String); 2] {
 
 /// Receives and rejects `count` messages, one after the other.
 async fn reject(client: &Client, queue: &str, count: usize) {
-    let receiver = client.receiver(queue);
+    // The last delivery of a batch waits for all rejects before it, however slow the machine is.
+    let receiver = client.receiver(queue).lease(Duration::from_millis(LEASE_MAX_MS));
     let mut rejected = 0;
     while rejected < count {
         for delivery in receiver.receive(64, Duration::from_secs(5)).await.unwrap() {
