@@ -279,11 +279,13 @@ pub struct Bounds {
     pub resume_ms: u64,
     /// Longest time between the sending and the arrival of an answer, ms.
     pub transit_ms: u64,
+    /// How much later than on a fast cluster an entry may be applied, ms.
+    pub lateness_ms: u64,
 }
 
 impl Default for Bounds {
     fn default() -> Self {
-        Self { resume_ms: 2_000, transit_ms: 1_000 }
+        Self { resume_ms: 2_000, transit_ms: 1_000, lateness_ms: 0 }
     }
 }
 

@@ -102,7 +102,11 @@ pub fn run(config: RunConfig) -> Report {
     // the run.
     setup.has_spare = is_mixed && nemesis::membership_plan(seed, timing.fault_phase_ms.start).is_some();
     let recorder = Recorder::default();
-    recorder.bound(Bounds { resume_ms: RESUME.as_millis() as u64, transit_ms: TRANSIT_MAX_MS });
+    recorder.bound(Bounds {
+        resume_ms: RESUME.as_millis() as u64,
+        transit_ms: TRANSIT_MAX_MS,
+        lateness_ms: 0,
+    });
     let mut run = Run {
         config,
         timing,

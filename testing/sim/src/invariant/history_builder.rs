@@ -25,13 +25,18 @@ impl HistoryBuilder {
     /// All sends, deliveries and settles are those of `queue`.
     pub fn for_queue(queue: u64) -> Self {
         let mut story = Self { queue, ..Self::default() };
-        story.history.bounds = Bounds { resume_ms: 2_000, transit_ms: 100 };
+        story.history.bounds = Bounds { resume_ms: 2_000, transit_ms: 100, lateness_ms: 0 };
         story
     }
 
     pub fn add(&mut self, what: EventKind) -> &mut Self {
         self.now_us += STEP_US;
         self.history.events.push(Event { at_us: self.now_us, kind: what });
+        self
+    }
+
+    pub fn allow_lateness_ms(&mut self, ms: u64) -> &mut Self {
+        self.history.bounds.lateness_ms = ms;
         self
     }
 

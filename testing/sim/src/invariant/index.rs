@@ -275,7 +275,7 @@ fn jumps(history: &History) -> Vec<(usize, bool)> {
             }
             Some((most, at_us, opened)) => {
                 let fast_ms = ((event.at_us - at_us) / 1_000 * 6 / 100) as i64;
-                if offset > most + fast_ms + SLACK_MS {
+                if offset > most + fast_ms + SLACK_MS + history.bounds.lateness_ms as i64 {
                     jumps.push((at, replica.opened_term > opened || replica.opened_term == 0));
                 }
                 if offset > most {

@@ -78,4 +78,14 @@ mod tests {
     fn time_that_runs_as_the_clock_does_is_no_jump() {
         running().add(restarted(1, 61_500)).check(NAME, true);
     }
+
+    #[test]
+    fn an_entry_that_is_applied_sooner_than_the_slow_ones_before_it_is_no_jump() {
+        let sample = |applied, machine_time_ms| {
+            EventKind::Replica(Replica { machine_time_ms, ..replica(1, applied, 10 * applied) })
+        };
+        let mut story = running();
+        story.add(sample(6, 61_500)).pass_ms(200).add(sample(7, 63_700)).check(NAME, false);
+        story.allow_lateness_ms(2_000).check(NAME, true);
+    }
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use phalanx_client::Client;
 
-use crate::history::{EventKind, Recorder};
+use crate::history::{Bounds, EventKind, Recorder};
 use crate::invariant::{self, Violation};
 use crate::nemesis::FaultTarget as _;
 use crate::random::Random;
@@ -73,6 +73,9 @@ pub fn run(config: RunConfig) -> Report {
     let setup = run::with_production_timers(seed, config.nodes);
     let slowness = Slowness::of(seed, setup.nodes);
     let recorder = Recorder::default();
+    // An entry may wait for the commit before its own.
+    let lateness_ms = 2 * slowness.commit_time().as_millis() as u64;
+    recorder.bound(Bounds { lateness_ms, ..Bounds::default() });
     let mut run = SlowRun {
         world: World::new(seed, &setup, transport, recorder.clone()),
         recorder,
