@@ -90,7 +90,7 @@ fn note_shards(report: &RecoveryReport) {
     }
     for (shard, node) in &report.damaged_ahead {
         note(&format!(
-            "node {node} has later messages of shard {shard}, but its copy is damaged, so they are not in \
+            "node {node} may have later messages of shard {shard}, but its copy is damaged, and is not in \
              this backup: to save what is readable, run the command again with only that node's disk"
         ));
     }
