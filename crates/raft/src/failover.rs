@@ -126,13 +126,14 @@ async fn watch_peer(groups: &Arc<Groups>, address: &str) {
 
 /// Measures the round trips to a peer, asks it how slow its disk is, and keeps the call for appends open.
 async fn measure(groups: &Groups, peer: &PeerConnection) -> Infallible {
-    let mut control = peer.control.clone();
+    let ping = || async {
+        let request = v1::PingRequest { cluster_id: groups.cluster().to_bytes().to_vec().into() };
+        let response = tokio::time::timeout(PING_TIMEOUT, peer.control.clone().ping(request)).await;
+        Some(response.ok()?.ok()?.into_inner())
+    };
     loop {
-        let began_at = Instant::now();
-        let ping = control.ping(v1::PingRequest { cluster_id: groups.cluster().to_bytes().to_vec().into() });
-        if let Ok(Ok(response)) = tokio::time::timeout(PING_TIMEOUT, ping).await {
-            peer.round_trips.record(began_at);
-            *peer.sync_time.lock() = Duration::from_micros(response.into_inner().sync_time_us.into());
+        if let Some(response) = peer.round_trips.measure(ping).await {
+            *peer.sync_time.lock() = Duration::from_micros(response.sync_time_us.into());
             // A new leader would otherwise spend two round trips on opening this call, during the failover.
             let _ = peer.appends.call(PING_TIMEOUT).await;
         }

@@ -1,6 +1,7 @@
 //! Measures how slow this node's disk, its peers' disks and the links to them are, so that timers can follow.
 //!
-//! Invariant: one slow sample of a link changes nothing, so a hiccup does not delay the next failover.
+//! Invariant: neither one slow sample nor an outage of a link changes its estimate, so they do not delay the
+//! next failover.
 
 use std::time::Duration;
 
@@ -11,6 +12,8 @@ use tokio::time::Instant;
 const SAMPLES: usize = 8;
 /// A longer sample counts as this long. It comes from a disk that hung or was full, and not from a slow one.
 const SAMPLE_MAX: Duration = Duration::from_secs(5);
+/// A probe that takes this much longer than usual is repeated before it counts.
+const SURPRISE_MIN: Duration = Duration::from_millis(20);
 /// Samples older than this say nothing about the present health.
 const SAMPLE_AGE_MAX: Duration = Duration::from_secs(60);
 /// The number of commit times that [`Pace::allow`] adds. A command waits for the entries in flight before
@@ -79,6 +82,20 @@ impl Latency {
         samples.usual = if samples.count == 1 { samples.times[0] } else { sorted[SAMPLES - 2] };
     }
 
+    /// Records the time of `probe`, unless it fails. A surprisingly slow probe is repeated at once, and the
+    /// repetition counts. The first one may have waited for the end of an outage, which says nothing about
+    /// the link afterwards.
+    pub(crate) async fn measure<T, F: Future<Output = Option<T>>>(&self, probe: impl Fn() -> F) -> Option<T> {
+        let mut began_at = Instant::now();
+        let mut outcome = probe().await?;
+        if self.0.lock().count > 0 && began_at.elapsed() > self.usual() + SURPRISE_MIN {
+            began_at = Instant::now();
+            outcome = probe().await?;
+        }
+        self.record(began_at);
+        Some(outcome)
+    }
+
     /// The second longest of the recent times, or zero before the first one.
     pub(crate) fn usual(&self) -> Duration {
         self.0.lock().usual
@@ -124,6 +141,25 @@ mod tests {
         assert_eq!(latency.shortest(2), Duration::ZERO);
         measure(&latency, &[1; SAMPLES - 1]).await;
         assert_eq!(latency.expected().as_millis(), 1);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn repeated_outages_of_a_fast_link_are_not_taken_for_a_slow_link() {
+        let latency = Latency::default();
+        let probe_through = async |outage_ms, trip_ms| {
+            let healed_at = Instant::now() + Duration::from_millis(outage_ms);
+            let probe = || async {
+                tokio::time::sleep_until(healed_at.max(Instant::now()) + Duration::from_millis(trip_ms))
+                    .await;
+                Some(())
+            };
+            latency.measure(probe).await.unwrap();
+            latency.usual().as_millis()
+        };
+        for outage_ms in [0, 1_400, 0, 600, 2_000, 1_400] {
+            assert_eq!(probe_through(outage_ms, 1).await, 1);
+        }
+        assert_eq!([probe_through(0, 300).await, probe_through(0, 300).await], [1, 300]);
     }
 
     #[tokio::test(start_paused = true)]
