@@ -20,7 +20,7 @@ use phalanx_proto::raft::v1::copy_step::Step;
 use phalanx_storage::checkpoint::RowMark;
 use phalanx_storage::wal::LogEntry;
 use tokio::sync::mpsc;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 use tonic::Status;
 
 use super::copies::Copies;
@@ -40,6 +40,9 @@ const CHUNKS_PER_MARKS: usize = 8;
 const STEP_ENTRIES_MAX: u64 = 4096;
 /// How often entries are forwarded while rows wait for the throttle, or for a repair.
 const FORWARD_INTERVAL: Duration = Duration::from_millis(100);
+/// An empty step keeps the call open after the timeout of a step, divided by this. Each one delays the steps
+/// behind it on a slow receiver, so they must be rare.
+const KEEPALIVE_DIVISOR: u32 = 3;
 
 /// The two directions of a call.
 pub(super) struct Link {
@@ -58,6 +61,7 @@ pub(super) struct CopySender {
     forwarded: u64,
     /// The value of `forwarded` at each step that has no response yet.
     unanswered: VecDeque<u64>,
+    last_sent_at: Instant,
     hold: LogHold,
 }
 
@@ -94,7 +98,9 @@ impl CopySender {
         let continued = has_through.filter(|index| *index >= purged);
         let forwarded = continued.unwrap_or(purged);
         let hold = copies.holds.hold_after(forwarded);
-        let mut sender = Self { store, connections, link, forwarded, unanswered: VecDeque::new(), hold };
+        let unanswered = VecDeque::new();
+        let last_sent_at = Instant::now();
+        let mut sender = Self { store, connections, link, forwarded, unanswered, last_sent_at, hold };
         if continued.is_none() {
             sender.send_checkpoint(index_min).await?;
         }
@@ -183,9 +189,8 @@ impl CopySender {
             if let Ok(outcome) = timeout(FORWARD_INTERVAL, wait.as_mut()).await {
                 return Ok(outcome);
             }
-            let before = self.forwarded;
             self.forward_entries().await?;
-            if self.forwarded == before {
+            if self.last_sent_at.elapsed() >= self.link.timeout / KEEPALIVE_DIVISOR {
                 self.send(Step::Entries(v1::CopyEntries::default())).await?;
             }
         }
@@ -219,6 +224,7 @@ impl CopySender {
             }
         }
         self.unanswered.push_back(self.forwarded);
+        self.last_sent_at = Instant::now();
         Ok(())
     }
 
