@@ -4,8 +4,9 @@
 //! of a head, the file looks as it did before, and the log would be silently shorter. The only other way to
 //! notice is to read all free files at every start.
 //!
-//! Invariant: the file never names a segment whose head was not synced. It may lag, or be missing or corrupt,
-//! so it needs no sync of its own, and older releases can ignore it.
+//! Invariant: the file never names a segment whose head was not synced. It is durable before anything
+//! in that segment is acknowledged. A start accepts one that lags, or is missing or corrupt, so older
+//! releases can ignore it.
 
 use crate::disk::{Disk, DiskFile};
 use crate::error::Error;
@@ -25,8 +26,12 @@ impl NewestFile {
     /// Opens or creates the file. `names` are the files in `dir`.
     pub(super) fn open(disk: &dyn Disk, dir: &Path, names: &[String]) -> Result<Self, Error> {
         let path = dir.join(FILE_NAME);
-        let exists = names.iter().any(|name| name == FILE_NAME);
-        match if exists { disk.open(&path) } else { disk.create(&path) } {
+        let opened = if names.iter().any(|name| name == FILE_NAME) {
+            disk.open(&path)
+        } else {
+            disk.create(&path).and_then(|file| disk.sync_dir(dir).map(|()| file))
+        };
+        match opened {
             Ok(file) => Ok(Self(Some(file))),
             Err(Error::DiskFull { .. }) => Ok(Self(None)),
             Err(error) => Err(error),
@@ -44,7 +49,7 @@ impl NewestFile {
     /// Records a segment whose head is durable. A full disk must not stop the log for this.
     pub(super) fn write(&self, incarnation: u64) -> Result<(), Error> {
         let Some(file) = &self.0 else { return Ok(()) };
-        match file.write_at(0, &encode(incarnation)) {
+        match file.write_at(0, &encode(incarnation)).and_then(|()| file.sync_data()) {
             Err(Error::DiskFull { .. }) => Ok(()),
             result => result,
         }

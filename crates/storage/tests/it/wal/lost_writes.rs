@@ -30,7 +30,8 @@ fn j3_a_lost_write_at_the_start_of_the_newest_segment_is_never_a_shorter_log() {
         let earlier = earlier.unwrap();
         was_used.push(incarnation(&earlier) > 0);
         for lost_bytes in [512].into_iter().chain((4096..=earlier.len()).step_by(4096)) {
-            let fork = disk.fork(0);
+            let fork = disk.fork(index + lost_bytes as u64);
+            fork.power_cut();
             fork.write_durably(&path, 0, &earlier[..lost_bytes]);
             for _ in 0..2 {
                 assert!(open(&fork).quarantined().node.is_some(), "entry {index}, {lost_bytes} bytes");
