@@ -56,7 +56,7 @@ jobs:
           # Cargo cannot fetch from a shallow clone.
           fetch-depth: 0
       - run: rustup toolchain install
-      - run: cargo package --locked -p phalanx-proto -p phalanx-client
+      - run: cargo package --locked -p phalanx-levels -p phalanx-proto -p phalanx-client
       - run: deploy/package/try-source
 
   # A job of its own, so that no build script of a dependency runs with a token that may write.

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use phalanx_client::{Channel, Client, Id};
 use phalanx_gateway::{Callers, Listener, ListenerSpec, Transport};
+use phalanx_levels::LEVEL;
 use phalanx_server::config::Limits;
 use phalanx_server::node::departure::clear_after_departure;
 use phalanx_server::node::platform::Platform;
@@ -48,6 +49,14 @@ pub fn run(config: Config, options: ProcessOptions) -> BoxFuture<'static, Result
     Box::pin(run_until_stopped(config, options))
 }
 
+/// The level at which this node founds a cluster: the newest one, unless a test asks for an older one.
+fn founding_level() -> Result<u32, Error> {
+    const VARIABLE: &str = "PHALANX_TEST_FOUNDING_LEVEL";
+    let Some(text) = std::env::var_os(VARIABLE) else { return Ok(LEVEL) };
+    let level = text.to_str().and_then(|text| text.parse().ok()).filter(|level| (1..=LEVEL).contains(level));
+    level.ok_or_else(|| Error::of(VARIABLE, format!("must be a feature level from 1 to {LEVEL}")))
+}
+
 async fn run_until_stopped(config: Config, options: ProcessOptions) -> Result<(), Error> {
     let Config { node: mut config, gateways } = config;
     options.version.clone_into(&mut config.host.version);
@@ -64,6 +73,7 @@ async fn run_until_stopped(config: Config, options: ProcessOptions) -> Result<()
     let mut platform =
         Platform::production(&config, Arc::new(on_fatal)).map_err(|error| Error::with_causes(&error))?;
     platform.access.read_permissions_with(crate::directory::read_permission);
+    platform.founding_level = founding_level()?;
     platform.span_sink = traces.clone().map(|traces| traces as Arc<dyn SpanSink>);
     let start_grace = kubernetes::start_grace(&config);
     let mut early_request = None;

@@ -165,6 +165,7 @@ impl MemoryBroker {
             span_sink: None,
             resident_bytes: phalanx_server::platform::resident_bytes,
             raft,
+            founding_level: phalanx_levels::LEVEL,
             on_fatal: Arc::new(move |why| {
                 fatal.lock().get_or_insert(why);
             }),

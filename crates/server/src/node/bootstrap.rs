@@ -17,11 +17,12 @@ use futures::future::join_all;
 use phalanx_proto::channel::Channel;
 use phalanx_proto::raft::v1::node_client::NodeClient;
 use phalanx_proto::raft::v1::{HelloRequest, HelloResponse, JoinRequest, PrepareRequest};
-use phalanx_raft::{ConnectionPurpose, Dialer};
+use phalanx_raft::ConnectionPurpose;
 use phalanx_state_machine::feature_level::LEVEL;
 use phalanx_state_machine::ids::{Id128, NodeId};
 use tonic::Code;
 
+use super::platform::Platform;
 use crate::config::NodeConfig;
 use crate::convert::id_bytes;
 use crate::identity::store::IdentityStore;
@@ -121,6 +122,7 @@ pub struct Bootstrapper {
     config: NodeConfig,
     identity_store: Arc<IdentityStore>,
     entropy: Arc<dyn Entropy>,
+    founding_level: u32,
     channels: BTreeMap<NodeId, (String, Channel)>,
     /// The nodes in `cluster.join`.
     seeds: Vec<(String, Channel)>,
@@ -129,12 +131,8 @@ pub struct Bootstrapper {
 impl Bootstrapper {
     /// Creates the bootstrapper without sending any request.
     #[must_use]
-    pub fn new(
-        config: &NodeConfig,
-        identity_store: Arc<IdentityStore>,
-        entropy: Arc<dyn Entropy>,
-        dialer: &dyn Dialer,
-    ) -> Self {
+    pub fn new(config: &NodeConfig, identity_store: Arc<IdentityStore>, platform: &Platform) -> Self {
+        let dialer = &platform.dialer;
         let others = config.members().into_iter().filter(|member| member.id != config.node.id);
         let channels = others.map(|member| {
             let channel = dialer.channel(&member.peer, ConnectionPurpose::Control);
@@ -143,7 +141,14 @@ impl Bootstrapper {
         let seeds =
             config.seeds().map(|seed| (seed.to_owned(), dialer.channel(seed, ConnectionPurpose::Control)));
         let seeds = seeds.collect();
-        Self { config: config.clone(), channels: channels.collect(), seeds, identity_store, entropy }
+        Self {
+            config: config.clone(),
+            channels: channels.collect(),
+            seeds,
+            identity_store,
+            entropy: Arc::clone(&platform.entropy),
+            founding_level: platform.founding_level,
+        }
     }
 
     /// Makes this node a member. Returns immediately if its disk already belongs to a cluster. Otherwise it
@@ -449,7 +454,7 @@ impl Bootstrapper {
         let groups = groups.collect();
         // Founders of an older version know no feature levels, and all must store the same plan.
         let levels = responses.values().map(|response| response.level.max(1));
-        let level = Some(levels.fold(LEVEL, u32::min)).filter(|level| *level > 1);
+        let level = Some(levels.fold(self.founding_level, u32::min)).filter(|level| *level > 1);
         ClusterPlan { cluster: self.entropy.new_id(), nodes, groups, level: level.unwrap_or(0) }
     }
 }

@@ -10,6 +10,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::sync::Arc;
 
+use phalanx_levels::LEVEL;
 use phalanx_raft::{Dialer, Executor, RaftOptions};
 use phalanx_storage::checkpoint::{self, Engine};
 use phalanx_storage::disk::{Disk, RealDisk};
@@ -60,6 +61,9 @@ pub struct Platform {
     pub resident_bytes: fn() -> Option<u64>,
     /// Limits and intervals of the Raft groups.
     pub raft: RaftOptions,
+    /// The highest feature level at which this node founds a cluster. Tests lower it, and get what an upgrade
+    /// has before its last step: this version's nodes at an older level.
+    pub founding_level: u32,
     /// Called once after a fatal error, such as a failed sync. The binary exits with an error. A handler that
     /// returns must make sure that nothing is acknowledged afterwards.
     pub on_fatal: Arc<dyn Fn(String) + Send + Sync>,
@@ -126,6 +130,7 @@ impl Platform {
             span_sink: None,
             resident_bytes,
             raft: RaftOptions::default(),
+            founding_level: LEVEL,
             on_fatal,
         })
     }

@@ -155,7 +155,7 @@ async fn two_wiped_nodes_of_three_found_no_cluster() {
 
 /// Writes the identities that nodes have after a first start in which the coordinator died when the
 /// `prepared` nodes had stored the plan.
-pub fn interrupted_first_start(cluster: &TestCluster, prepared: &[u64], level: u32) -> ClusterPlan {
+fn interrupted_first_start(cluster: &TestCluster, prepared: &[u64]) -> ClusterPlan {
     let store = |node| Id128 { hi: 77, lo: node };
     let members = cluster.config(1).members();
     let nodes = members.iter().map(|member| PlanNode {
@@ -171,7 +171,7 @@ pub fn interrupted_first_start(cluster: &TestCluster, prepared: &[u64], level: u
         cluster: Id128 { hi: 5, lo: 6 },
         nodes: nodes.collect(),
         groups: (0..=2).map(group).collect(),
-        level,
+        level: 1,
     };
     for node in 1..=3 {
         let plan = prepared.contains(&node).then(|| plan.clone());
@@ -196,7 +196,7 @@ pub fn interrupted_first_start(cluster: &TestCluster, prepared: &[u64], level: u
 async fn first_start_that_crashed_at_any_step_is_carried_on() {
     for prepared in [&[1][..], &[2], &[1, 3], &[2, 3], &[1, 2, 3]] {
         let mut cluster = TestCluster::new(3);
-        let plan = interrupted_first_start(&cluster, prepared, 1);
+        let plan = interrupted_first_start(&cluster, prepared);
         cluster.start_all().await;
         for node in 1..=3 {
             assert_eq!(cluster.node(node).state().identity.plan, plan, "prepared: {prepared:?}");
@@ -209,7 +209,7 @@ async fn first_start_that_crashed_at_any_step_is_carried_on() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn node_wiped_during_the_first_start_stops_it() {
     let cluster = TestCluster::new(3);
-    interrupted_first_start(&cluster, &[1, 2], 1);
+    interrupted_first_start(&cluster, &[1, 2]);
     std::fs::remove_dir_all(cluster.data_dir(3)).unwrap();
     let others = [1, 2].map(|node| tokio::spawn(cluster.start(node)));
     let refusal = tokio::time::timeout(SOON, cluster.start(3)).await.expect("it gives up");

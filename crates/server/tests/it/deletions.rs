@@ -15,7 +15,6 @@ use phalanx_state_machine::command::{
 use phalanx_state_machine::feature_level::{FINISHED_TRANSFERS_LEVEL, LEVEL};
 use phalanx_state_machine::limits::{FORWARD_WINDOW_MESSAGES, SOURCES_MAX};
 
-use crate::bootstrap::interrupted_first_start;
 use crate::support::{SOON, TestCluster, eventually};
 use crate::targets::hand_over;
 use crate::topics::{client, drain};
@@ -25,7 +24,7 @@ const OLD_LEVEL: u32 = FINISHED_TRANSFERS_LEVEL - 1;
 /// Three nodes with two shards.
 async fn start_at(level: u32) -> (TestCluster, Client) {
     let mut cluster = TestCluster::new(3);
-    interrupted_first_start(&cluster, &[1, 2, 3], level);
+    cluster.founding_level = level;
     cluster.start_all().await;
     let client = client(&cluster).await;
     (cluster, client)

@@ -116,6 +116,8 @@ pub struct TestCluster {
     nodes: BTreeMap<u64, TestNode>,
     authorizer: Arc<dyn Authorizer>,
     wrap_dialer: DialerWrapper,
+    /// The feature level of the cluster, if it is set before the first start.
+    pub founding_level: u32,
     fatal_errors: Arc<Mutex<Vec<String>>>,
     dir: TempDir,
 }
@@ -170,6 +172,7 @@ impl TestCluster {
             nodes: slots,
             authorizer: Arc::new(AllowAll),
             wrap_dialer: Box::new(|dialer| dialer),
+            founding_level: phalanx_levels::LEVEL,
             fatal_errors: fatal,
             dir,
         }
@@ -229,6 +232,7 @@ impl TestCluster {
             span_sink: None,
             resident_bytes: phalanx_server::platform::resident_bytes,
             raft: RaftOptions::default(),
+            founding_level: self.founding_level,
             on_fatal: Arc::new(move |why| fatal.lock().push(why)),
         }
     }

@@ -263,6 +263,7 @@ impl SimMachine {
             span_sink: None,
             resident_bytes: || None,
             raft: self.raft.clone(),
+            founding_level: phalanx_levels::LEVEL,
             on_fatal: Arc::new(move |why| {
                 trace::record(&format!("fatal {name}: {why}"));
                 telling.lock().fatal.get_or_insert(why);

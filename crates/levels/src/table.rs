@@ -1,0 +1,167 @@
+//! The table of all features, in the order of their levels. Level 1 is everything before there were levels.
+//!
+//! A queue setting is no row here: its rule in the state machine names the feature that it belongs to.
+
+features! {
+    /// Queues can migrate to other shards. Signed tokens have access entries, and there are quotas.
+    Migration = 2,
+    /// There are quotas, and access entries for tokens.
+    Quotas = 2,
+
+    /// Every entry names the feature level, so that shards follow it: see
+    /// `Batch::level`.
+    LevelInBatches = 3,
+    /// All queues of a transaction remember its reply.
+    TransactionResults = 3,
+    /// A delivery counts as an attempt only if it is known to have begun: see `queue/delivery/suspects.rs`.
+    Suspects = 3,
+
+    /// There are annotations, and rows say when they were updated. Access keys can be revoked.
+    Annotations = 4,
+    /// The catalog has records.
+    Records = 4,
+    /// The machine counts a queue again when a transaction has planned a send to it, even if the transaction is
+    /// rejected: the queue may have forgotten expired ids.
+    PlansCounted = 4,
+    /// Access keys can be revoked.
+    Revocation = 4,
+
+    /// The options that other protocols need: late acks, details of a reject, owners of queues, and the options
+    /// of consumers and purges. Below it the machine ignores their fields, as older replicas do.
+    GatewayOptions = 5,
+
+    /// A transaction can take messages by their sequences, and all nodes can select messages by state and by a
+    /// part of the body.
+    Take = 6,
+    /// A dead letter names the consumer that had it last.
+    LastHolder = 6,
+
+    /// A message can count for several records: `Append` and `TrimTopic`.
+    Offsets = 7,
+    /// A node may store its checkpoints with a value log, which older ones cannot read.
+    ValueLog = 7,
+
+    /// A cluster may have `QUEUES_MAX` queues.
+    ManyQueues = 8,
+
+    /// A page can say that a body is lost, and its message is parked as damaged.
+    LostBodies = 9,
+    /// Nodes write sparse pages again, and keep small pages in the value log.
+    PageCompaction = 9,
+    /// A compacted topic can keep tombstones, and its keys can expire.
+    KeyRetention = 9,
+    /// A batch of an `Append` can ignore the limits of its topic.
+    IgnoredLimits = 9,
+    /// There can be a role that every caller has.
+    CommonRole = 9,
+    /// A backup replaces internal queues and the records of gateways.
+    ReplacingRestore = 9,
+    /// A nack can come late, a receive says how long it is remembered, a queue has more receivers than streams,
+    /// and a dead letter has the time of its first delivery.
+    ReceiverOptions = 9,
+    /// In a fair queue, a message that moves up passes no earlier one of its tenant.
+    TenantOrder = 9,
+    /// There are standalone subscriptions, and a subscription can take the backlog of another one.
+    Standalone = 9,
+    /// Holds on groups, credit, changed headers, cancelling what is scheduled, more ways to receive by sequence,
+    /// and returning messages in a transaction.
+    Holds = 9,
+    /// A transaction can publish to several topics, and send deduplication ids to other shards.
+    TransactionTargets = 9,
+    /// Filters can use the extended language, and make changed copies.
+    ExtendedFilters = 9,
+    /// Consumers can have selectors.
+    Selectors = 9,
+    /// Messages can be moved to one subscription, and out of one in any state.
+    SubscriptionMoves = 9,
+    /// Idle shards sleep.
+    Sleep = 9,
+    /// Shards can be added to a running cluster.
+    AddedShards = 9,
+    /// Nodes name their machines, a move of a replica can be taken back, and the cluster balances itself.
+    AutoBalance = 9,
+    /// Nodes keep indexes of their pages, and read those at a start.
+    PageIndex = 9,
+    /// Queues move while they are open, and are spread by load.
+    LiveMoves = 9,
+    /// Standby nodes can follow the cluster, and late settles count only within an epoch of tokens.
+    Standby = 9,
+    /// A backup names its cluster's lineage.
+    Lineage = 9,
+    /// The gateways' own queues do not count in a quota.
+    GatewaysExempt = 9,
+    /// An owned queue can outlast its owner.
+    Outlasting = 9,
+
+    /// Queues count why their messages end, and shards keep these books when a queue is deleted.
+    Books = 10,
+    /// Access rules know the names that clients use and the action `subscribe`, and denials bind administrators.
+    ObjectRules = 10,
+    /// The name of a role can have the punctuation of an issuer's groups and scopes, such as `/` and `:`.
+    RolePunctuation = 10,
+    /// A restore brings back policies and access entries, and these keep their access keys.
+    RestoredRules = 10,
+    /// A receive can decide the end of a message, an expiry is one instant in subscriptions and for deferred
+    /// messages, changed settings can reach stored messages, and an idle queue never expires early.
+    Ends = 10,
+    /// A message that is parked as failed differs from a deferred one.
+    FailedParks = 10,
+    /// A transaction can take any waiting message of a subscription, and send messages as if they were moved.
+    EditedMoves = 10,
+    /// A consumer that attaches again gets the auto-acknowledged messages that never reached it.
+    ConsumerProgress = 10,
+    /// From this level on, a stream can limit its deliveries of each group, expect receipts, and ask for a least
+    /// time to attach again.
+    GroupWindow = 10,
+    /// Filters compare numbers of more than 28 digits exactly, and can have such constants.
+    LongNumbers = 10,
+    /// A filter can begin with `use doubles;`, `use floats;` and `use dead_letters;`.
+    FilterOptions = 10,
+    /// A consumer can retire, and can have a negative priority.
+    RetiredConsumers = 10,
+    /// A message can say in headers how its deduplication id counts.
+    DedupOptions = 10,
+    /// The consumers of a `single_active` queue keep their places through a change of leader.
+    KeptPlaces = 10,
+    /// Dead letters reach a gateway in the order in which they have left, whatever their priorities.
+    OrderedTransit = 10,
+    /// Messages have the larger headers and higher priorities of `MessageLimits`.
+    MessageLimits = 10,
+    /// Remembered ids, group states and changed headers are bounded by their queue's size and the nodes' memory.
+    IdMemory = 10,
+    /// A shard records which entries of other shards a standby needs first.
+    Dependencies = 10,
+    /// Targets can be names, and are names for the objects of gateways.
+    NamedTargets = 10,
+    /// A transaction can have more parts, and send messages that earlier entries have staged.
+    LargeTransactions = 10,
+    /// A topic's log has transactions, batches that come in parts, and messages that are retained for longer.
+    LogTransactions = 10,
+    /// A delayed message can enter its queue or topic when it is due, or let its group pass it. It keeps a topic
+    /// from expiring.
+    EnqueueDue = 10,
+    /// Consumers have a group mode and can send failed messages behind the others, acks can keep their order, and
+    /// `count_all_deliveries` counts the deliveries that end with their batch.
+    GroupModes = 10,
+    /// A topic that retains as much as any topic can rejects further messages, and no longer drops its oldest.
+    FullRetention = 10,
+    /// A consumer whose id names a node's process ends the leases of that node's earlier processes.
+    /// A detach can say that a process is gone.
+    Restarts = 10,
+    /// `ready_max` and `ready_bytes_max` evict for one message of a batch after the other.
+    EvictionByArrival = 10,
+    /// In a fair queue, no message moves up into a taken round when one that was parked before is removed.
+    FreeRounds = 10,
+    /// The value log keeps segments of the log, so that large bodies are written once.
+    AdoptedSegments = 10,
+
+    /// An idle log repeats the state of its groups after a checkpoint, so that earlier damage hides nothing.
+    LogSummaries = 11,
+    /// A deletion first delivers what is leaving the queue, and targets forget the sources that were deleted. A
+    /// seek is rejected while dead letters are leaving.
+    FinishedTransfers = 11,
+    /// Producers, consumers, group states, changed headers and schedules count in full against the nodes' memory.
+    /// Old settle results expire. Leaders have idle producers and the remains of deleted queues forgotten, and so
+    /// does the catalog removed nodes.
+    Forgetting = 11,
+}
