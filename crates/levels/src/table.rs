@@ -92,6 +92,12 @@ features! {
     GatewaysExempt = 9,
     /// An owned queue can outlast its owner.
     Outlasting = 9,
+    /// A queue can be partitioned.
+    Parts = 9,
+    /// A queue or subscription can forward its messages.
+    Forwarding = 9,
+    /// Queues can limit their ready messages, and have more settings for the order and the retries of deliveries.
+    DeliverySettings = 9,
 
     /// Queues count why their messages end, and shards keep these books when a queue is deleted.
     Books = 10,
@@ -150,6 +156,8 @@ features! {
     Restarts = 10,
     /// `ready_max` and `ready_bytes_max` evict for one message of a batch after the other.
     EvictionByArrival = 10,
+    /// The limits of ready messages can be 0, and can be the only ones that evict.
+    ZeroReadyLimits = 10,
     /// In a fair queue, no message moves up into a taken round when one that was parked before is removed.
     FreeRounds = 10,
     /// The value log keeps segments of the log, so that large bodies are written once.
