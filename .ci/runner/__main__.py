@@ -88,8 +88,6 @@ def run(table: Table, arguments: argparse.Namespace) -> int:
     logs = target / "ci/logs"
     logs.mkdir(parents=True, exist_ok=True)
     export_variables(target)
-    # CI throws its clone away, so its passes are recorded in the cache.
-    records = [history.RECORD, *([cache.folder() / "passed.tsv"] if is_ci else [])]
     commit = None if "RELEASE_BINARY" in os.environ else history.clean_commit()
 
     def on_result(row: Row, result: Result) -> None:
@@ -97,10 +95,10 @@ def run(table: Table, arguments: argparse.Namespace) -> int:
         if result.verdict == Verdict.PASSED and row.level != "gate":
             # Files that were edited meanwhile may have been part of the pass.
             if commit is not None and commit == history.clean_commit():
-                history.record(records[-1], row.name, commit)
+                history.record(row.name, commit)
 
     schedule = Schedule(table, logs, on_result)
-    later = asked if arguments.names else history.nearest_first(table.at_level("suite"), records)
+    later = asked if arguments.names else history.nearest_first(table.at_level("suite"))
     try:
         gate = [row for row in asked if row.level == "gate"]
         schedule.run(gate, math.inf if arguments.names else GATE_DEADLINE)
@@ -143,7 +141,7 @@ def main() -> int:
     try:
         table = load(Path(".ci/suites.toml"))
         if arguments.list:
-            report.print_rows(table, history.read(history.RECORD))
+            report.print_rows(table, history.passes())
             return 0
         return run(table, arguments)
     except TableError as error:

@@ -1,11 +1,13 @@
-"""Keeps cargo's target folder between runs of CI, each of which has a new clone."""
+"""What outlasts a checkout: the records of earlier runs, and in CI cargo's target folder."""
 
 from __future__ import annotations
 
+import fcntl
 import hashlib
 import os
 import re
 import shutil
+import sys
 from pathlib import Path
 
 #: The errors of rustc for a compiled dependency that it cannot load.
@@ -14,6 +16,33 @@ DAMAGED = re.compile(r"^error\[E(046[0-4]|0786)\]", re.M)
 
 def folder() -> Path:
     return Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache").resolve() / "phalanx"
+
+
+def read_record(name: str) -> list[list[str]]:
+    """The fields of each line, oldest first. A record only guides the runner, so it may be missing."""
+    try:
+        lines = (folder() / name).read_text(errors="replace").splitlines()
+    except OSError:
+        return []
+    return [line.split() for line in lines if line.strip() and not line.startswith("#")]
+
+
+def add_to_record(name: str, fields: list[str], lines_per_row_max: int) -> None:
+    """Appends a line whose first field names a row, and drops that row's oldest lines."""
+    path = folder() / name
+    try:
+        folder().mkdir(parents=True, exist_ok=True)
+        # All checkouts of the machine share the file, and read it without the lock.
+        with path.with_suffix(".lock").open("w") as lock:
+            fcntl.flock(lock, fcntl.LOCK_EX)
+            lines = [line for line in read_record(name) if line != fields] + [fields]
+            others = [line for line in lines if line[0] != fields[0]]
+            own = [line for line in lines if line[0] == fields[0]][-lines_per_row_max:]
+            draft = path.with_suffix(".new")
+            draft.write_text("".join("\t".join(line) + "\n" for line in others + own))
+            draft.replace(path)
+    except OSError as error:
+        print(f"cannot write {path}: {error}", file=sys.stderr)
 
 
 def link_target(target: Path) -> None:

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import math
 import subprocess
-from pathlib import Path
 
+from . import cache
 from .table import Row
 
-RECORD = Path(".ci/passed.tsv")
-HEADER = "# The commit at which each row of suites.toml last passed. `.ci/run` writes this file.\n"
+RECORD = "passed.tsv"
+#: Branches share the record, and a pass on one of them must not erase the pass on another.
+PASSES_PER_ROW_MAX = 20
 
 
 def git(*arguments: str) -> list[str]:
@@ -19,35 +20,37 @@ def git(*arguments: str) -> list[str]:
 
 def clean_commit() -> str | None:
     """The commit that is checked out, unless the files differ from it."""
-    if git("status", "--porcelain", "--", ".", f":!{RECORD}"):
+    if git("status", "--porcelain"):
         return None
     return next(iter(git("rev-parse", "--verify", "--quiet", "HEAD")), None)
 
 
-def read(path: Path) -> dict[str, str]:
-    lines = path.read_text().splitlines() if path.exists() else []
-    pairs = (line.split() for line in lines if not line.startswith("#"))
-    return {pair[0]: pair[1] for pair in pairs if len(pair) == 2}
+def passes() -> dict[str, list[str]]:
+    """The commits at which each row has passed on this machine, in the order of the runs."""
+    commits: dict[str, list[str]] = {}
+    for line in cache.read_record(RECORD):
+        if len(line) == 2:
+            commits.setdefault(line[0], []).append(line[1])
+    return commits
 
 
-def record(path: Path, name: str, commit: str) -> None:
-    passed = read(path) | {name: commit}
-    path.parent.mkdir(parents=True, exist_ok=True)
-    path.write_text(HEADER + "".join(f"{name}\t{commit}\n" for name, commit in sorted(passed.items())))
+def record(name: str, commit: str) -> None:
+    cache.add_to_record(RECORD, [name, commit], PASSES_PER_ROW_MAX)
 
 
-def nearest_first(rows: list[Row], records: list[Path]) -> list[Row]:
+def nearest_first(rows: list[Row]) -> list[Row]:
     """Sorts rows by their distance from the change.
 
     First come the rows whose own paths have changed since they last passed, the latest change first. Nearly
     every change touches the engine, so the others follow, beginning with the one that passed longest ago.
+    A row without a known pass counts as changed, so without a cache the latest changes still decide.
     """
     ages = {commit: age for age, commit in enumerate(git("rev-list", "HEAD"))}
-    passes = [read(path) for path in records]
+    passed = passes()
 
     def key(row: Row) -> tuple[float, float]:
         # A commit that is no ancestor says nothing about this checkout.
-        passed_age = min(ages.get(passed.get(row.name, ""), math.inf) for passed in passes)
+        passed_age = min((ages.get(one, math.inf) for one in passed.get(row.name, [])), default=math.inf)
         changed_age = math.inf
         if row.paths and git("status", "--porcelain", "--", *row.paths):
             changed_age = -1

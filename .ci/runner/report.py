@@ -52,9 +52,9 @@ def print_summary(table: Table, results: dict[str, Result], logs: Path, minutes:
     print(f"{not_run} of {len(table.rows)} rows NOT RUN, {minutes:.1f} minutes")
 
 
-def print_rows(table: Table, passed: dict[str, str]) -> None:
+def print_rows(table: Table, passes: dict[str, list[str]]) -> None:
     width = max(map(len, table.rows))
     print(f"{'row':{width}}  level  minutes  passed at  needs")
     for name, row in table.rows.items():
-        commit = passed.get(name, "")[:8]
+        commit = passes.get(name, [""])[-1][:8]
         print(f"{name:{width}}  {row.level:5}  {row.minutes:7g}  {commit:9}  {' '.join(row.needs)}".rstrip())

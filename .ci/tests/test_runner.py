@@ -23,7 +23,8 @@ class Checkout:
         self.write(".gitignore", "/target\n")
         self.write(".ci/suites.toml", '[machine]\nshell = "true"\nquantum-computer = "false"\n')
         self.git("init", "--quiet")
-        self.environment = os.environ | {"XDG_CACHE_HOME": str(folder.with_name("cache"))}
+        self.cache = folder.with_name("cache") / "phalanx"
+        self.environment = os.environ | {"XDG_CACHE_HOME": str(self.cache.parent)}
         for name in ("CI", "CARGO_TARGET_DIR", "RELEASE_BINARY"):
             self.environment.pop(name, None)
 
@@ -62,8 +63,8 @@ class Checkout:
         return re.findall(r"^=== (\S+) begins", self.output, re.M)
 
     def passed(self):
-        record = self.folder / ".ci/passed.tsv"
-        return dict(map(str.split, record.read_text().splitlines()[1:])) if record.exists() else {}
+        record = self.cache / "passed.tsv"
+        return dict(map(str.split, record.read_text().splitlines())) if record.exists() else {}
 
     def child_has_ended(self):
         status = Path("/proc", (self.folder / "target/child").read_text().strip(), "stat")
@@ -252,6 +253,47 @@ def test_suites_run_nearest_to_the_change_first_and_then_longest_ago_first(check
     checkout.write("edited", "new")
     checkout.run()
     assert checkout.order() == ["edited", "latest", "earlier", "stale", "recent"]
+
+
+def test_without_a_cache_the_suites_near_the_latest_changes_go_first(checkout):
+    for name in ["untouched", "earlier", "latest", "edited"]:
+        checkout.row(name, "suite", more=f"paths = ['{name}']")
+        checkout.write(name, "old")
+    checkout.commit()
+    for name in ["earlier", "latest", "of-no-row"]:
+        checkout.write(name, "new")
+        checkout.commit()
+    checkout.write("edited", "new")
+    assert not checkout.cache.exists()
+    checkout.run()
+    assert checkout.order() == ["edited", "latest", "earlier", "untouched"]
+
+
+def test_a_pass_on_another_branch_neither_counts_nor_erases_one(checkout):
+    for name in ["both", "elsewhere"]:
+        checkout.row(name, "suite", more="paths = ['.ci']")
+    first = checkout.commit()
+    checkout.run("both")
+    checkout.commit()
+    checkout.run()
+    checkout.git("checkout", "--quiet", first)
+    checkout.run()
+    assert checkout.order() == ["elsewhere", "both"]
+    assert checkout.git("status", "--porcelain") == ""
+
+
+@pytest.mark.parametrize("content", [b"\xff\0\nkafka\nkafka a b\nkafka 9e99 nan\n\n", None])
+def test_a_damaged_or_unwritable_record_changes_no_result(checkout, content):
+    checkout.row("kafka", "suite")
+    checkout.commit()
+    checkout.cache.mkdir(parents=True)
+    for name in ["passed.tsv", "minutes.tsv"]:
+        if content:
+            (checkout.cache / name).write_bytes(content)
+        else:
+            (checkout.cache / name).mkdir()
+    assert checkout.run() == (0, {"kafka": "ok"})
+    assert checkout.run("--list")[0] == 0
 
 
 def test_ci_remembers_its_passes_outside_the_clone(ci):
