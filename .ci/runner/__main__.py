@@ -18,7 +18,7 @@ import signal
 import sys
 from pathlib import Path
 
-from . import cache, history, report
+from . import cache, durations, history, report
 from .job import Result, Verdict
 from .schedule import Schedule
 from .table import Row, Table, TableError, load
@@ -38,7 +38,7 @@ def parse() -> argparse.Namespace:
     formatter = argparse.RawDescriptionHelpFormatter
     parser = argparse.ArgumentParser(".ci/run", description=__doc__, formatter_class=formatter)
     parser.add_argument("names", nargs="*", metavar="ROW", help="a row, `gate` or `all`")
-    parser.add_argument("--list", action="store_true", help="print the rows, and when each last passed")
+    parser.add_argument("--list", action="store_true", help="print the rows, their times and last passes")
     parser.add_argument("--without", action="append", default=[], metavar="ROW", help="leave it out of `all`")
     parser.add_argument(
         "--deadline",
@@ -92,12 +92,15 @@ def run(table: Table, arguments: argparse.Namespace) -> int:
 
     def on_result(row: Row, result: Result) -> None:
         report.print_result(row, result, logs)
+        # With a binary that is handed in, the release build takes no time.
+        if result.verdict == Verdict.PASSED and "RELEASE_BINARY" not in os.environ:
+            durations.record(row.name, result.seconds)
         if result.verdict == Verdict.PASSED and row.level != "gate":
             # Files that were edited meanwhile may have been part of the pass.
             if commit is not None and commit == history.clean_commit():
                 history.record(row.name, commit)
 
-    schedule = Schedule(table, logs, on_result)
+    schedule = Schedule(table, durations.expected(table), logs, on_result)
     later = asked if arguments.names else history.nearest_first(table.at_level("suite"))
     try:
         gate = [row for row in asked if row.level == "gate"]
@@ -141,7 +144,7 @@ def main() -> int:
     try:
         table = load(Path(".ci/suites.toml"))
         if arguments.list:
-            report.print_rows(table, history.passes())
+            report.print_rows(table, durations.measured(), history.passes())
             return 0
         return run(table, arguments)
     except TableError as error:

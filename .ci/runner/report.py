@@ -52,9 +52,11 @@ def print_summary(table: Table, results: dict[str, Result], logs: Path, minutes:
     print(f"{not_run} of {len(table.rows)} rows NOT RUN, {minutes:.1f} minutes")
 
 
-def print_rows(table: Table, passes: dict[str, list[str]]) -> None:
+def print_rows(table: Table, measured: dict[str, float], passes: dict[str, list[str]]) -> None:
     width = max(map(len, table.rows))
-    print(f"{'row':{width}}  level  minutes  passed at  needs")
+    print(f"{'row':{width}}  level  minutes  measured  limit  passed at  needs")
     for name, row in table.rows.items():
+        took = f"{measured[name]:.1f}" if name in measured else ""
+        times = f"{row.minutes:7g}  {took:>8}  {row.hung_minutes():5g}"
         commit = passes.get(name, [""])[-1][:8]
-        print(f"{name:{width}}  {row.level:5}  {row.minutes:7g}  {commit:9}  {' '.join(row.needs)}".rstrip())
+        print(f"{name:{width}}  {row.level:5}  {times}  {commit:9}  {' '.join(row.needs)}".rstrip())

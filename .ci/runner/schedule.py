@@ -18,10 +18,7 @@ LANES = 3
 #: lie above the ports of `phalanx dev`, and below those of outgoing connections.
 LANE_PORT_FIRST = 16000
 LANE_PORTS = 5000
-#: A row counts as hung after so many times its usual minutes, but not before the minimum.
-HUNG_FACTOR = 6
-HUNG_MINUTES_MIN = 15
-#: At the deadline, this share of that time is enough. Otherwise a suite that hangs would always be NOT RUN.
+#: At the deadline, this share of a row's limit is enough. Otherwise a hung suite would always be NOT RUN.
 HUNG_SHARE_AT_DEADLINE = 0.5
 
 
@@ -32,9 +29,12 @@ def succeeds(command: str) -> bool:
 
 
 class Schedule:
-    def __init__(self, table: Table, logs: Path, on_result: Callable[[Row, Result], None]) -> None:
+    def __init__(
+        self, table: Table, minutes: dict[str, float], logs: Path, on_result: Callable[[Row, Result], None]
+    ) -> None:
         self.results: dict[str, Result] = {}
         self._table = table
+        self._minutes = minutes
         self._logs = logs
         self._on_result = on_result
         self._began = time.monotonic()
@@ -63,7 +63,7 @@ class Schedule:
 
     def _collect(self, deadline: float) -> None:
         for lane, job in list(self._lanes.items()):
-            hung_minutes = max(HUNG_FACTOR * job.row.minutes, HUNG_MINUTES_MIN)
+            hung_minutes = job.row.hung_minutes()
             is_late = self.minute() > deadline
             if is_late:
                 hung_minutes *= HUNG_SHARE_AT_DEADLINE
@@ -105,7 +105,7 @@ class Schedule:
             if need in self.results and self.results[need].verdict != Verdict.PASSED:
                 return f"needs {need}"
         # The gate is mandatory, so it is tried even if it is not expected to fit.
-        expected_minutes = 0 if row.level == "gate" else row.minutes
+        expected_minutes = 0 if row.level == "gate" else self._minutes[row.name]
         if self.minute() + expected_minutes > deadline:
             return "no time before the deadline"
         return None

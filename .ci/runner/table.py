@@ -8,6 +8,9 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 LEVELS = ("gate", "suite", "all")
+#: Unless it has a limit, a row counts as hung after so many times its minutes, but not before the minimum.
+HUNG_FACTOR = 6
+HUNG_MINUTES_MIN = 15
 
 
 class TableError(Exception):
@@ -25,6 +28,11 @@ class Row:
     paths: list[str] = field(default_factory=list)
     needs: list[str] = field(default_factory=list)
     alone: bool = False
+    limit: float | None = None
+
+    def hung_minutes(self) -> float:
+        """Measured times have no say here, so that a row fails at the same minute on every machine."""
+        return max(HUNG_FACTOR * self.minutes, HUNG_MINUTES_MIN) if self.limit is None else self.limit
 
 
 @dataclass(frozen=True)
@@ -62,6 +70,10 @@ def load(path: Path) -> Table:
             raise TableError(f"row {name}: {error}") from error
         if row.level not in LEVELS:
             raise TableError(f"row {name}: the level must be one of {', '.join(LEVELS)}")
+        if not all(isinstance(value, int | float) for value in (row.minutes, row.limit or 0)):
+            raise TableError(f"row {name}: its minutes and its limit must be numbers")
+        if row.hung_minutes() <= row.minutes:
+            raise TableError(f"row {name}: its limit must be above its minutes")
         for need in row.needs:
             # Only earlier rows count, so there is no cycle.
             if need not in rows and need not in probes:

@@ -5,6 +5,7 @@ import re
 import shutil
 import signal
 import subprocess
+import time
 from pathlib import Path
 
 import pytest
@@ -65,6 +66,11 @@ class Checkout:
     def passed(self):
         record = self.cache / "passed.tsv"
         return dict(map(str.split, record.read_text().splitlines())) if record.exists() else {}
+
+    def measure(self, name, *minutes, age_days=0):
+        self.cache.mkdir(parents=True, exist_ok=True)
+        with open(self.cache / "minutes.tsv", "a") as record:
+            record.writelines(f"{name}\t{one}\t{time.time() - age_days * 86400}\n" for one in minutes)
 
     def child_has_ended(self):
         status = Path("/proc", (self.folder / "target/child").read_text().strip(), "stat")
@@ -140,8 +146,45 @@ def test_a_suite_that_cannot_end_before_the_deadline_does_not_begin(checkout):
 def test_the_deadline_is_earlier_when_the_dependencies_are_built(checkout):
     checkout.row("medium", "suite", minutes=45)
     assert checkout.run()[1] == {"medium": "ok"}
+    shutil.rmtree(checkout.cache)
     checkout.write("target/debug/phalanx", "")
     assert checkout.run()[1] == {"medium": "NOT RUN: no time before the deadline"}
+
+
+def test_the_median_of_recent_measurements_decides_what_fits_before_the_deadline(checkout):
+    checkout.row("faster", "suite", minutes=71)
+    checkout.measure("faster", 1, 2, 500)
+    checkout.row("slower", "suite")
+    checkout.measure("slower", 71, 72, 1)
+    checkout.row("once-slower", "suite")
+    checkout.measure("once-slower", 71, age_days=15)
+    late = "NOT RUN: no time before the deadline"
+    assert checkout.run() == (0, {"faster": "ok", "slower": late, "once-slower": "ok"})
+
+
+def test_only_passes_are_measured_and_only_the_latest_are_kept(checkout):
+    checkout.row("kafka", "suite", "sleep 0.2", minutes=71)
+    checkout.row("broken", "suite", "false")
+    checkout.measure("kafka", 1, 2, 3, 4, 5)
+    checkout.run("kafka", "broken")
+    lines = [line.split() for line in (checkout.cache / "minutes.tsv").read_text().splitlines()]
+    assert [line[:2] for line in lines[:-1]] == [["kafka", minutes] for minutes in "2345"]
+    assert lines[-1][0] == "kafka" and float(lines[-1][1]) > 0
+
+
+def test_a_row_fails_at_its_limit_whatever_was_measured(checkout):
+    checkout.row("endless", "suite", "sleep 1000", more="limit = 0.01")
+    checkout.measure("endless", 30)
+    assert checkout.run() == (1, {"endless": "FAILED: still running after 0.01 minutes"})
+
+
+def test_the_list_has_the_measured_minutes_and_the_default_limit(checkout):
+    checkout.row("short", "suite", minutes=1)
+    checkout.row("long", "suite", minutes=10)
+    checkout.measure("long", 2)
+    checkout.run("--list")
+    rows = [line.split() for line in checkout.output.splitlines()[1:]]
+    assert rows == [["short", "suite", "1", "15"], ["long", "suite", "10", "2.0", "60"]]
 
 
 def test_the_deadline_ends_a_suite_with_its_children(checkout):
@@ -331,6 +374,8 @@ def test_ci_keeps_its_target_folder_unless_it_is_damaged_or_has_other_dependenci
         ("", "kafak", "there is no row kafak"),
         ("needs = ['jav']", "kafka", "it needs jav"),
         ("path = ['x']", "kafka", "'path'"),
+        ("limit = 0", "kafka", "its limit must be above its minutes"),
+        ("limit = '5'", "kafka", "must be numbers"),
     ],
 )
 def test_a_mistake_is_named_and_nothing_runs(checkout, more, word, message):
