@@ -78,8 +78,8 @@ pub struct Batch {
     #[prost(message, repeated, tag = "3")]
     pub commands: Vec<Command>,
     /// The cluster's feature level, as the proposer knows it; 0 below
-    /// [`LEVEL_IN_BATCHES`](crate::feature_level::LEVEL_IN_BATCHES). Replicas of two versions apply the same
-    /// entries, so a command may change its meaning only from a level on.
+    /// [`Feature::LevelInBatches`](phalanx_levels::Feature::LevelInBatches). Replicas of two versions apply
+    /// the same entries, so a command may change its meaning only from a level on.
     #[prost(uint32, tag = "4")]
     pub level: u32,
     /// Wall-clock time minus machine time, ms: see [`crate::wall_clock`]. Ignored in an entry without a
@@ -88,7 +88,7 @@ pub struct Batch {
     pub wall_offset_ms: i64,
     /// The memory that one kind of ids, producers or states of one queue may grow to in this entry, bytes.
     /// The proposer derives it from what the group's nodes have free: see [`crate::memory_share`]. With 0,
-    /// and below [`ID_MEMORY_LEVEL`](crate::feature_level::ID_MEMORY_LEVEL), fixed limits hold instead.
+    /// and below [`Feature::IdMemory`](phalanx_levels::Feature::IdMemory), fixed limits hold instead.
     #[prost(uint64, tag = "6")]
     pub memory_bytes_max: u64,
 }
@@ -347,7 +347,7 @@ pub enum CommandKind {
 
 impl CommandKind {
     /// Whether the command uses a feature that no node proposes below
-    /// [`HOLDS_LEVEL`](crate::feature_level::HOLDS_LEVEL).
+    /// [`Feature::Holds`](phalanx_levels::Feature::Holds).
     #[must_use]
     pub fn needs_holds_level(&self) -> bool {
         let changes_headers = |settle: &Settle| settle.items.iter().any(|item| item.header_changes.is_some());

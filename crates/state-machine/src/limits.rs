@@ -5,7 +5,8 @@
 //! feature level. A bound that only the [rule of a setting](crate::command::SETTING_RULES) needs is defined
 //! next to that rule.
 
-use crate::feature_level::MESSAGE_LIMITS_LEVEL;
+use phalanx_levels::Feature;
+
 use crate::ids::{QueueUid, Sequence, Token};
 
 /// Maximum number of messages of one send.
@@ -329,7 +330,7 @@ pub const ANNOTATION_BYTES_TOTAL_MAX: u64 = 256 * MIB;
 pub const POLICIES_MAX: usize = 256;
 /// Maximum number of queues that a policy may match when it is put, by its old or its new pattern. One entry
 /// changes them all, and every node waits for that. A cluster below
-/// [`MANY_QUEUES_LEVEL`](crate::feature_level::MANY_QUEUES_LEVEL) has no more queues than this.
+/// [`Feature::ManyQueues`] has no more queues than this.
 pub const POLICY_QUEUES_MAX: usize = 100_000;
 /// Maximum number of access entries of a cluster.
 pub const ACCESS_MAX: usize = 10_000;
@@ -356,7 +357,7 @@ pub const REDRIVE_MESSAGES_MAX: usize = 4_096;
 /// sent to one queue.
 pub const TRANSACTION_QUEUES_MAX: usize = 64;
 /// Maximum number of parts of one transaction from
-/// [`LARGE_TRANSACTIONS_LEVEL`](crate::feature_level::LARGE_TRANSACTIONS_LEVEL) on.
+/// [`Feature::LargeTransactions`] on.
 pub const LARGE_TRANSACTION_PARTS_MAX: usize = 16_384;
 /// Maximum number of queues in these parts. Each remembers a result for every send.
 pub const LARGE_TRANSACTION_QUEUES_MAX: usize = 256;
@@ -422,7 +423,7 @@ impl MessageLimits {
     /// The limits that all nodes of a cluster at this feature level apply.
     #[must_use]
     pub const fn at(level: u32) -> Self {
-        if level < MESSAGE_LIMITS_LEVEL {
+        if !Feature::MessageLimits.is_in(level) {
             return Self {
                 headers_bytes: 64 * 1024,
                 header_changes_bytes: 48 * 1024,

@@ -12,10 +12,11 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use phalanx_levels::Feature;
+
 use crate::catalog::Catalog;
 use crate::command::{Batch, CheckDigest, CommandKind, JournalChange, JournalSweep, TermStart};
 use crate::effects::Effects;
-use crate::feature_level::{ID_MEMORY_LEVEL, LEVEL_IN_BATCHES};
 use crate::ids::{QueueUid, RaftGroupId, TimestampMs};
 use crate::limits;
 use crate::memory_share::IdMemory;
@@ -269,8 +270,9 @@ impl Machine {
         let last_entry_ms = self.now_ms;
         self.now_ms = self.now_ms.max(entry.batch.now_ms);
         self.level = self.level.max(entry.batch.level);
-        self.memory_bytes_max = if self.level >= ID_MEMORY_LEVEL { entry.batch.memory_bytes_max } else { 0 };
-        if entry.batch.level >= LEVEL_IN_BATCHES {
+        self.memory_bytes_max =
+            if Feature::IdMemory.is_in(self.level) { entry.batch.memory_bytes_max } else { 0 };
+        if Feature::LevelInBatches.is_in(entry.batch.level) {
             self.wall.set(entry.batch.wall_offset_ms, self.now_ms);
         }
         // A new leader's first entry. Consumers could not reconnect while there was no leader, so their grace

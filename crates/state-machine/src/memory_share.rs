@@ -10,7 +10,8 @@
 
 use std::ops::{Add, Sub};
 
-use crate::feature_level::FORGETTING_LEVEL;
+use phalanx_levels::Feature;
+
 use crate::limits::{PRODUCER_RETRY_MS, PRODUCER_SPARE_MS};
 
 /// A queue may use this multiple of the free memory. A queue that grows alone stops at three quarters of the
@@ -102,7 +103,7 @@ impl MemoryShare {
     /// The memory that takes room from queues.
     fn binding_bytes(self) -> u64 {
         // At older levels nothing bounds the other kinds, so they could block all sends until the upgrade.
-        if self.level < FORGETTING_LEVEL {
+        if !Feature::Forgetting.is_in(self.level) {
             return self.used.id_bytes;
         }
         // A surplus that is about to be forgotten blocks no send. After an upgrade it can be many shares.
@@ -139,7 +140,7 @@ mod tests {
 
     fn share(id_bytes: u64, producer_bytes: u64, longest_idle_ms: u64) -> MemoryShare {
         let used = IdMemory { id_bytes, state_bytes: 0, producer_bytes };
-        MemoryShare { bytes: SHARE, used, longest_idle_ms, level: FORGETTING_LEVEL }
+        MemoryShare { bytes: SHARE, used, longest_idle_ms, level: Feature::Forgetting.level() }
     }
 
     #[test]
@@ -172,7 +173,8 @@ mod tests {
         let full_room = room_bytes(SHARE, 0);
         assert_eq!(share(0, 20 * SHARE, HOUR_MS).room_bytes(), full_room);
         assert_eq!(share(0, 20 * SHARE, PRODUCER_RETRY_MS).room_bytes(), ROOM_BYTES_MIN);
-        let before_upgrade = MemoryShare { level: FORGETTING_LEVEL - 1, ..share(0, 20 * SHARE, 0) };
+        let before_upgrade =
+            MemoryShare { level: Feature::Forgetting.level() - 1, ..share(0, 20 * SHARE, 0) };
         assert_eq!(before_upgrade.room_bytes(), full_room);
     }
 }

@@ -11,17 +11,13 @@ mod levels;
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use phalanx_levels::{Feature, LEVEL};
 use prost::Message;
 
 use crate::books::{DELETED_BOOKS_KEPT_MS, QueueBooks};
 use crate::catalog::{QueueEntry, QueueState};
 use crate::command::{
     Access, PutPolicy, QueueKind, QueueSettings, RestoredRow, Source, TopicPosition, TopicPositionKind,
-};
-use crate::feature_level::{
-    BOOKS_LEVEL, DEDUP_OPTIONS_LEVEL, ENQUEUE_DUE_LEVEL, FINISHED_TRANSFERS_LEVEL, GATEWAY_OPTIONS_LEVEL,
-    ID_MEMORY_LEVEL, KEY_RETENTION_LEVEL, LAST_HOLDER_LEVEL, LEVEL, OFFSETS_LEVEL, RESTORED_RULES_LEVEL,
-    STANDALONE_LEVEL,
 };
 use crate::ids::{QueueUid, RaftGroupId, Sequence};
 use crate::limits::{DRAINING_PREFIX, TOKENS_PER_QUEUE, first_token};
@@ -226,7 +222,7 @@ impl Translator {
     /// # Errors
     /// If this version cannot read the row.
     pub fn deleted_books(&mut self, key: &[u8], value: &Bytes) -> Result<Option<RestoredRow>, LoadError> {
-        if key.first() != Some(&rows::DELETED_BOOKS) || self.level < BOOKS_LEVEL {
+        if key.first() != Some(&rows::DELETED_BOOKS) || !Feature::Books.is_in(self.level) {
             return Ok(None);
         }
         let mut books: QueueBooks = decode(value, "books of a deleted queue")?;
@@ -251,7 +247,7 @@ impl Translator {
     fn translate_ids(&self, mut row: IdWindowRow) -> Result<IdWindowRow, LoadError> {
         for item in &mut row.items {
             let has_options = item.value.retention != 0 || item.value.sent_ms != 0 || item.value.scope != 0;
-            let level = if has_options { DEDUP_OPTIONS_LEVEL } else { ID_MEMORY_LEVEL };
+            let level = if has_options { Feature::DedupOptions.level() } else { Feature::IdMemory.level() };
             if (has_options || item.id == IdWindowItem::CUTOFF_ID) && self.level < level {
                 return Err(LoadError(format!(
                     "deduplication ids need feature level {level}: first run \
@@ -265,28 +261,30 @@ impl Translator {
 
     fn translate_copy(&self, row: CopyRow) -> Result<CopyRow, LoadError> {
         // Below the level, the state row of a copy that still needs its recipient is rejected.
-        let has_recipient = row.recipient != 0 && self.level >= ENQUEUE_DUE_LEVEL;
+        let has_recipient = row.recipient != 0 && Feature::EnqueueDue.is_in(self.level);
         let recipient = if has_recipient { self.new_uid(row.recipient)? } else { 0 };
         Ok(CopyRow { recipient, ..row })
     }
 
     fn translate_states(&self, mut row: PageStateRow) -> Result<PageStateRow, LoadError> {
-        if self.level < ENQUEUE_DUE_LEVEL && row.messages.iter().any(|one| one.schedule_mark().enters_later())
+        if !Feature::EnqueueDue.is_in(self.level)
+            && row.messages.iter().any(|one| one.schedule_mark().enters_later())
         {
             return Err(LoadError(format!(
-                "scheduled messages need feature level {ENQUEUE_DUE_LEVEL}: first run \
-                 `phalanx cluster upgrade`"
+                "scheduled messages need feature level {needed}: first run \
+                 `phalanx cluster upgrade`",
+                needed = Feature::EnqueueDue.level()
             )));
         }
-        if self.level < ENQUEUE_DUE_LEVEL && self.is_in_topic {
+        if !Feature::EnqueueDue.is_in(self.level) && self.is_in_topic {
             row.messages.iter_mut().for_each(|message| message.overtaken = false);
         }
         for leaving in row.messages.iter_mut().filter_map(|message| message.outbox_entry.as_mut()) {
             leaving.target = self.new_uid(leaving.target)?;
-            if self.level < GATEWAY_OPTIONS_LEVEL {
+            if !Feature::GatewayOptions.is_in(self.level) {
                 leaving.reject_details.clear();
             }
-            if self.level < LAST_HOLDER_LEVEL {
+            if !Feature::LastHolder.is_in(self.level) {
                 leaving.last_holder.clear();
             }
         }
@@ -314,11 +312,12 @@ impl Translator {
     }
 
     fn check_standalone_level(&self, name: &str) -> Result<(), LoadError> {
-        if self.level >= STANDALONE_LEVEL {
+        if Feature::Standalone.is_in(self.level) {
             return Ok(());
         }
         Err(LoadError(format!(
-            "{name:?} needs feature level {STANDALONE_LEVEL}: first run `phalanx cluster upgrade`"
+            "{name:?} needs feature level {needed}: first run `phalanx cluster upgrade`",
+            needed = Feature::Standalone.level()
         )))
     }
 
@@ -329,9 +328,9 @@ impl Translator {
         let level = match row.record_log {
             None => 0,
             Some(log) if log.level != 0 => log.level,
-            Some(log) if log.gap_end != 0 => crate::feature_level::STANDBY_LEVEL,
-            Some(log) if log.keys_from == 0 && log.tombstones_from == 0 => OFFSETS_LEVEL,
-            Some(_) => KEY_RETENTION_LEVEL,
+            Some(log) if log.gap_end != 0 => Feature::Standby.level(),
+            Some(log) if log.keys_from == 0 && log.tombstones_from == 0 => Feature::Offsets.level(),
+            Some(_) => Feature::KeyRetention.level(),
         };
         if self.level < level {
             return Err(LoadError(format!(
@@ -341,12 +340,13 @@ impl Translator {
             )));
         }
         // Older nodes keep no books. They open again after the upgrade.
-        row.books.take_if(|_| self.level < BOOKS_LEVEL);
-        if row.draining_since_ms != 0 && self.level < FINISHED_TRANSFERS_LEVEL {
+        row.books.take_if(|_| !Feature::Books.is_in(self.level));
+        if row.draining_since_ms != 0 && !Feature::FinishedTransfers.is_in(self.level) {
             return Err(LoadError(format!(
                 "the messages that are leaving the deleted queue {:?} need feature level \
-                 {FINISHED_TRANSFERS_LEVEL}: first run `phalanx cluster upgrade`",
-                row.name
+                 {needed}: first run `phalanx cluster upgrade`",
+                row.name,
+                needed = Feature::FinishedTransfers.level()
             )));
         }
         // No late attempt of a transfer reaches a restored queue.
@@ -411,7 +411,7 @@ impl Translator {
         entry.source = self.translate_source(entry.source)?;
         self.translate_settings(&mut entry.settings)?;
         // Where the policies are not restored, what they had set becomes the queue's own settings.
-        entry.own_settings.take_if(|_| self.level < RESTORED_RULES_LEVEL);
+        entry.own_settings.take_if(|_| !Feature::RestoredRules.is_in(self.level));
         entry.own_settings.iter_mut().try_for_each(|own| self.translate_settings(own))?;
         entry.policies.clear();
         entry.group = restored_shard(entry.group, groups);
@@ -435,7 +435,7 @@ impl Translator {
     /// # Errors
     /// If this version cannot read the row.
     pub fn policy(&self, key: &[u8], value: &Bytes) -> Result<Option<PutPolicy>, LoadError> {
-        if !crate::catalog::is_policy_key(key) || self.level < RESTORED_RULES_LEVEL {
+        if !crate::catalog::is_policy_key(key) || !Feature::RestoredRules.is_in(self.level) {
             return Ok(None);
         }
         let mut policy: PutPolicy = decode(value, "row of a policy")?;
@@ -449,10 +449,11 @@ impl Translator {
     /// If this version cannot read the row, or the cluster cannot take it.
     pub fn access(&self, key: &[u8], value: &Bytes) -> Result<Option<Access>, LoadError> {
         let Some(uid) = crate::catalog::access_uid_of(key) else { return Ok(None) };
-        if self.level < RESTORED_RULES_LEVEL {
+        if !Feature::RestoredRules.is_in(self.level) {
             return Err(LoadError(format!(
-                "access entries need feature level {RESTORED_RULES_LEVEL}: first run `phalanx cluster \
-                 upgrade`, or leave them out with --without-access"
+                "access entries need feature level {needed}: first run `phalanx cluster \
+                 upgrade`, or leave them out with --without-access",
+                needed = Feature::RestoredRules.level()
             )));
         }
         let access: Access = decode(value, "row of an access entry")?;

@@ -150,7 +150,7 @@ pub struct TombstoneRow {
 }
 
 impl TombstoneRow {
-    /// What is stored instead below [`FORGETTING_LEVEL`](crate::feature_level::FORGETTING_LEVEL). It is not
+    /// What is stored instead below [`Feature::Forgetting`](phalanx_levels::Feature::Forgetting). It is not
     /// protobuf.
     pub const WITHOUT_TIME: &[u8] = &[1];
 }

@@ -2,8 +2,8 @@
 //!
 //! Durations are measured in machine time, which is monotonic. Each entry carries the leader's offset from
 //! machine time to wall-clock time. So setting the clock, forwards or backwards, affects only what waits for
-//! a wall-clock time. Entries below [`LEVEL_IN_BATCHES`](crate::feature_level::LEVEL_IN_BATCHES) carry no
-//! offset, and there the two times are equal.
+//! a wall-clock time. Entries below [`Feature::LevelInBatches`](phalanx_levels::Feature::LevelInBatches)
+//! carry no offset, and there the two times are equal.
 
 use crate::ids::TimestampMs;
 use crate::limits::WALL_STEP_MIN_MS;

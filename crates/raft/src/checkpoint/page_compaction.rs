@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use phalanx_state_machine::feature_level::PAGE_COMPACTION_LEVEL;
+use phalanx_levels::Feature;
 use phalanx_state_machine::ids::ReplicaId;
 use phalanx_state_machine::machine::{Machine, SparsePageSearch, StoredPage};
 use phalanx_state_machine::rows;
@@ -40,7 +40,7 @@ pub(crate) async fn run(groups: Arc<Groups>, stop: CancellationToken) {
         let all = groups.all();
         // An idle shard does not learn of a new feature level, but the catalog does, so any one group
         // suffices.
-        if all.iter().all(|group| group.read(Machine::level) < PAGE_COMPACTION_LEVEL) {
+        if all.iter().all(|group| !Feature::PageCompaction.is_in(group.read(Machine::level))) {
             continue;
         }
         groups.context().engine.set_cold_rows(|key| rows::parse_page_key(key).is_some());

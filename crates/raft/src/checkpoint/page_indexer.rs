@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use phalanx_state_machine::feature_level::PAGE_INDEX_LEVEL;
+use phalanx_levels::Feature;
 use phalanx_state_machine::ids::ReplicaId;
 use phalanx_state_machine::machine::{Machine, PageRange, PageRangeSearch};
 use phalanx_storage::checkpoint::{NewSummary, VALUE_FILE_BYTES};
@@ -46,7 +46,7 @@ pub(crate) async fn run(groups: Arc<Groups>, stop: CancellationToken) {
         let all = groups.all();
         // An idle shard does not learn of a new feature level, but the catalog does, so any one group
         // suffices.
-        if all.iter().all(|group| group.read(Machine::level) < PAGE_INDEX_LEVEL) {
+        if all.iter().all(|group| !Feature::PageIndex.is_in(group.read(Machine::level))) {
             continue;
         }
         context.engine.enable_value_log(VALUE_FILE_BYTES);

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::async_runtime::watch::WatchReceiver as _;
-use phalanx_state_machine::feature_level::{ADOPTED_SEGMENTS_LEVEL, LOG_SUMMARIES_LEVEL, VALUE_LOG_LEVEL};
+use phalanx_levels::Feature;
 use phalanx_state_machine::machine::Machine;
 use phalanx_storage::checkpoint::VALUE_FILE_BYTES;
 use tokio::time::{Instant, timeout};
@@ -53,13 +53,13 @@ pub(crate) async fn run(group: Arc<Group>) {
             () = until_next_check(&group, is_idle) => {}
         }
         let level = group.read(Machine::level);
-        if level >= VALUE_LOG_LEVEL {
+        if Feature::ValueLog.is_in(level) {
             group.context.engine.enable_value_log(VALUE_FILE_BYTES);
         }
-        if level >= ADOPTED_SEGMENTS_LEVEL {
+        if Feature::AdoptedSegments.is_in(level) {
             group.context.engine.adopt_segments_of(&group.context.wal);
         }
-        if level >= LOG_SUMMARIES_LEVEL {
+        if Feature::LogSummaries.is_in(level) {
             group.context.wal.enable_summaries();
         }
         let is_pinning = pinned_index(&group).is_some();

@@ -17,8 +17,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use openraft::EntryPayload;
+use phalanx_levels::Feature;
 use phalanx_state_machine::command::CommandKind;
-use phalanx_state_machine::feature_level::LOST_BODIES_LEVEL;
 use phalanx_state_machine::ids::{QueueUid, Sequence};
 use phalanx_state_machine::machine::{Machine, MachineLoader, replacement_page};
 use phalanx_state_machine::rows::{self, QueueRow, Table};
@@ -119,7 +119,7 @@ impl Groups {
             }
             let mut queues = DamagedQueues::default();
             let (mut machine, mut pages) = load_with_replacements(&checkpoint, &spec, mode, &mut queues)?;
-            if pages.is_empty() || machine.level() < LOST_BODIES_LEVEL {
+            if pages.is_empty() || !Feature::LostBodies.is_in(machine.level()) {
                 return Err(refusal("no page is damaged, or its feature level knows no lost bodies"));
             }
             if mode == SalvageMode::OnlyMember && queues.are_consumed_after(wal, spec.group, fields.index)? {

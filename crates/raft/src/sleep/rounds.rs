@@ -7,8 +7,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use phalanx_levels::Feature;
 use phalanx_proto::raft::v1::{SleepClaim, VouchRequest, VouchResponse};
-use phalanx_state_machine::feature_level::SLEEP_LEVEL;
 use phalanx_state_machine::machine::Machine;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep_until, timeout};
@@ -35,7 +35,8 @@ pub(crate) async fn run(groups: Arc<Groups>, stop: CancellationToken) {
     while stop.run_until_cancelled(sleep_until(next_round)).await.is_some() {
         let all = groups.all();
         // An idle shard does not learn of a new feature level, but the catalog does.
-        has_level = has_level || all.first().is_some_and(|first| first.read(Machine::level) >= SLEEP_LEVEL);
+        has_level =
+            has_level || all.first().is_some_and(|first| Feature::Sleep.is_in(first.read(Machine::level)));
         let now = Instant::now();
         let mut claims = ClaimsByAddress::new();
         let may_sleep = has_level && options.idle_shards_sleep;

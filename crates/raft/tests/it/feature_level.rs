@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use phalanx_levels::Feature;
 use phalanx_raft::RaftOptions;
 use phalanx_state_machine::command::{Batch, Command};
-use phalanx_state_machine::feature_level::PAGE_INDEX_LEVEL;
 
 use crate::cluster::{Cluster, eventually, quiet};
 
@@ -28,11 +28,11 @@ fn pages_get_indexes_only_from_their_level_on() {
     let cluster = Cluster::start(1, RaftOptions { page_index_interval: SEARCH_INTERVAL, ..quiet() });
     let has_index =
         |node: u64| !cluster.node(node).engine.scan(b"S", b"T", 1, usize::MAX).unwrap().is_empty();
-    store_at_level(&cluster, PAGE_INDEX_LEVEL - 1);
+    store_at_level(&cluster, Feature::PageIndex.level() - 1);
     // Two searches are enough for an index.
     std::thread::sleep(SEARCH_INTERVAL * 20);
     assert!(!(1..=3).any(has_index));
-    store_at_level(&cluster, PAGE_INDEX_LEVEL);
+    store_at_level(&cluster, Feature::PageIndex.level());
     eventually("all have an index", || (1..=3).all(has_index).then_some(()));
     cluster.no_fatal();
 }

@@ -5,13 +5,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use phalanx_levels::LEVEL;
 use phalanx_proto::v1;
 use phalanx_state_machine::catalog::{Catalog, QueueEntry};
 use phalanx_state_machine::command::{
     Access, Bootstrap, CommandKind, ConfirmQueue, CreateQueue, DeletePolicy, GroupRow, NodeRow, QueueKind,
     QueueSettings, Quota, ReplicaRow, UpdateQueue,
 };
-use phalanx_state_machine::feature_level::LEVEL;
 use phalanx_state_machine::ids::Id128;
 use phalanx_state_machine::limits::SCHEDULES_MAX;
 use phalanx_state_machine::reply::{Rejection, Reply};

@@ -10,10 +10,6 @@ use phalanx_state_machine::ids::{QueueUid, Sequence};
 use phalanx_state_machine::rows::{self, QueueRow};
 use prost::Message as _;
 
-/// The feature level from which a restore records its lineage. Older gateways would give the same message a
-/// different id than newer ones.
-pub(super) const LINEAGE_LEVEL: u32 = 9;
-
 pub(crate) struct RestoredLineage {
     cluster: u64,
     former_cluster: u64,

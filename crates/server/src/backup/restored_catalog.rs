@@ -4,11 +4,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use phalanx_backup::Row;
+use phalanx_levels::Feature;
 use phalanx_proto::v1;
 use phalanx_state_machine::catalog::records::RecordRow;
 use phalanx_state_machine::catalog::{Catalog, QueueEntry};
 use phalanx_state_machine::command::{Access, CommandKind, NameRestored, PutPolicy, QueueKind};
-use phalanx_state_machine::feature_level::{KEY_RETENTION_LEVEL, RECORDS_LEVEL};
 use phalanx_state_machine::ids::{QueueUid, RaftGroupId};
 use phalanx_state_machine::limits::{
     GATEWAY_PREFIX, RECORD_BYTES_PER_NAMESPACE_MAX, RECORDS_PER_NAMESPACE_MAX,
@@ -16,7 +16,7 @@ use phalanx_state_machine::limits::{
 use phalanx_state_machine::restore::Translator;
 use tonic::Status;
 
-use super::lineage::{LINEAGE_LEVEL, RestoredLineage};
+use super::lineage::RestoredLineage;
 use super::order::is_journal;
 use super::restore::{feature_level, unreadable};
 use crate::replica::CATALOG;
@@ -86,8 +86,8 @@ impl<'a> RestoredCatalog<'a> {
             catalog_reader::check_annotations_level(self.state)?;
         }
         catalog_reader::check_settings_level(self.state, &entry.settings)?;
-        if let Some(level) = entry.source.as_ref().and_then(|source| source.filter_level()) {
-            catalog_reader::check_supported(self.state, level, "a filter")?;
+        if let Some(feature) = entry.source.as_ref().and_then(|source| source.filter_feature()) {
+            catalog_reader::check_supported(self.state, feature, "a filter")?;
         }
         if !entry.owner.is_empty() {
             catalog_reader::check_option_level(self.state, "the owner of a queue")?;
@@ -103,9 +103,10 @@ impl<'a> RestoredCatalog<'a> {
     /// Validates in advance what the catalog must not reject halfway through. Returns the uids of all queues.
     pub(super) fn check(&self) -> Result<BTreeSet<QueueUid>, Status> {
         // A catalog that does not know records would leave them out.
-        if !self.records.is_empty() && feature_level(self.state) < RECORDS_LEVEL {
+        if !self.records.is_empty() && !Feature::Records.is_in(feature_level(self.state)) {
             let why = format!(
-                "has records, which need feature level {RECORDS_LEVEL}: first run `phalanx cluster upgrade`"
+                "has records, which need feature level {needed}: first run `phalanx cluster upgrade`",
+                needed = Feature::Records.level()
             );
             return Err(status::invalid("backup", why));
         }
@@ -133,7 +134,7 @@ impl<'a> RestoredCatalog<'a> {
             (is_with_gateway, is_with_gateway && entry.source.is_some(), is_journal(entry))
         });
         self.access.sort_by_key(|access| !access.is_role());
-        if self.is_of_level_9 && feature_level(self.state) > KEY_RETENTION_LEVEL {
+        if self.is_of_level_9 && feature_level(self.state) > Feature::KeyRetention.level() {
             for record in &mut self.records {
                 if let Some(changed) = record.after_level_9() {
                     *record = changed;
@@ -187,7 +188,7 @@ impl<'a> RestoredCatalog<'a> {
     /// limits.
     fn with_lineage(&self, lineage: &RestoredLineage) -> Vec<RecordRow> {
         let mut all = self.records.clone();
-        if feature_level(self.state) >= LINEAGE_LEVEL {
+        if Feature::Lineage.is_in(feature_level(self.state)) {
             all.extend(lineage.records(&self.entries));
         }
         let bytes: u64 = all.iter().map(|row| prost::Message::encoded_len(row) as u64).sum();

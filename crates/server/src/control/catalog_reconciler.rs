@@ -11,11 +11,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt as _;
+use phalanx_levels::Feature;
 use phalanx_state_machine::catalog::{QueueEntry, QueueState};
 use phalanx_state_machine::command::{
     Bootstrap, Command, CommandKind, ConfirmQueue, GroupRow, Inbox, NodeRow, PutQueue, QueueKind, ReplicaRow,
 };
-use phalanx_state_machine::feature_level::FINISHED_TRANSFERS_LEVEL;
 use phalanx_state_machine::ids::{QueueUid, RaftGroupId};
 use phalanx_state_machine::limits;
 use phalanx_state_machine::reply::{Rejection, Reply};
@@ -26,7 +26,7 @@ use crate::control::queue_drop::{self, DropOutcome};
 use crate::control::queue_migration;
 use crate::identity::ClusterPlan;
 use crate::platform::start_poll;
-use crate::routing::catalog_reader::known_level;
+use crate::routing::catalog_reader::has_feature;
 use crate::routing::node_state::NodeState;
 use crate::routing::remote_command::{reply_result, run_on_leader};
 use crate::status;
@@ -230,7 +230,7 @@ async fn apply_row(state: &NodeState, entry: &QueueEntry) -> Result<(), Status> 
             return confirm(state, CommandKind::ConfirmDraining(draining)).await;
         }
         // From this level on, targets forget a deleted queue by themselves: see `deleted_sources`.
-        if entry.kind() == QueueKind::Binding || known_level(state) < Some(FINISHED_TRANSFERS_LEVEL) {
+        if entry.kind() == QueueKind::Binding || !has_feature(state, Feature::FinishedTransfers) {
             tell_target(state, entry, CommandKind::CloseInbox).await?;
         }
     } else {

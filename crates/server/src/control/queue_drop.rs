@@ -15,17 +15,17 @@
 use std::time::Duration;
 
 use futures::future::try_join_all;
+use phalanx_levels::Feature;
 use phalanx_proto::raft::v1::{InboxPosition, ReadInboxesRequest, ReadInboxesResponse};
 use phalanx_state_machine::catalog::{Arrival, Draining, QueueEntry};
 use phalanx_state_machine::command::{Command, CommandKind, DropQueue, QueueKind, Transferred};
-use phalanx_state_machine::feature_level::NAMED_TARGETS_LEVEL;
 use phalanx_state_machine::ids::QueueUid;
 use tokio::time::{Instant, timeout_at};
 use tonic::Status;
 
 use crate::net::forward;
 use crate::replica::Replica;
-use crate::routing::catalog_reader::{known_level, read_local};
+use crate::routing::catalog_reader::{has_feature, read_local};
 use crate::routing::dependencies;
 use crate::routing::node_state::NodeState;
 use crate::routing::remote_command::{DRAINING, reply_result, run_on_leader};
@@ -67,7 +67,7 @@ pub(super) async fn run(state: &NodeState, entry: &QueueEntry) -> Result<DropOut
 
 async fn drop_or_drain(state: &NodeState, entry: &QueueEntry) -> Result<DropOutcome, Status> {
     // Most queues have no sources, so the first attempt succeeds.
-    let without_sources = (known_level(state) >= Some(NAMED_TARGETS_LEVEL)).then_some(0);
+    let without_sources = (has_feature(state, Feature::NamedTargets)).then_some(0);
     match drop_queue(state, entry, without_sources).await {
         Err(error) if status::has_reason(&error, Reason::VersionMismatch) => {}
         outcome => return outcome,
@@ -79,7 +79,7 @@ async fn drop_or_drain(state: &NodeState, entry: &QueueEntry) -> Result<DropOutc
 /// Notifies the sources of a deleted topic that keeps its log. Call it once the topic's shard knows of the
 /// deletion, and so accepts no more messages.
 pub(super) async fn close_log(state: &NodeState, entry: &QueueEntry) -> Result<(), Status> {
-    if known_level(state) >= Some(NAMED_TARGETS_LEVEL) {
+    if has_feature(state, Feature::NamedTargets) {
         tell_sources(state, entry).await?;
     }
     Ok(())

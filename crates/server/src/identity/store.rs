@@ -9,8 +9,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
+use phalanx_levels::LEVEL;
 use phalanx_proto::raft::v1::{HelloRequest, HelloResponse};
-use phalanx_state_machine::feature_level::LEVEL;
 use phalanx_state_machine::ids::{Id128, NodeId, RaftGroupId};
 use phalanx_storage::disk::Disk;
 use phalanx_storage::wal::Wal;

@@ -9,15 +9,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::try_join_all;
+use phalanx_levels::Feature;
 use phalanx_state_machine::command::{CommandKind, ForgetSources, Inbox};
-use phalanx_state_machine::feature_level::FINISHED_TRANSFERS_LEVEL;
 use phalanx_state_machine::ids::QueueUid;
 use phalanx_state_machine::limits::SOURCES_MAX;
 use tokio::time::Instant;
 use tonic::Status;
 
 use crate::replica::Replica;
-use crate::routing::catalog_reader::{known_level, read_local};
+use crate::routing::catalog_reader::{has_feature, read_local};
 use crate::routing::node_state::NodeState;
 use crate::routing::remote_command::run_local;
 
@@ -71,7 +71,7 @@ async fn check_targets(
     replica: &Replica,
     full: &mut BTreeSet<QueueUid>,
 ) -> Result<(), Status> {
-    let can_forget = known_level(state) >= Some(FINISHED_TRANSFERS_LEVEL);
+    let can_forget = has_feature(state, Feature::FinishedTransfers);
     let were_full = std::mem::take(full);
     let mut commands = Vec::new();
     let mut outcome = Ok(());

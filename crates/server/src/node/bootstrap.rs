@@ -14,11 +14,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
+use phalanx_levels::LEVEL;
 use phalanx_proto::channel::Channel;
 use phalanx_proto::raft::v1::node_client::NodeClient;
 use phalanx_proto::raft::v1::{HelloRequest, HelloResponse, JoinRequest, PrepareRequest};
 use phalanx_raft::ConnectionPurpose;
-use phalanx_state_machine::feature_level::LEVEL;
 use phalanx_state_machine::ids::{Id128, NodeId};
 use tonic::Code;
 

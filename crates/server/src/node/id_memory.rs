@@ -8,14 +8,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
+use phalanx_levels::Feature;
 use phalanx_state_machine::command::{CommandKind, Forget};
-use phalanx_state_machine::feature_level::FORGETTING_LEVEL;
 use phalanx_state_machine::limits::PRODUCER_IDLE_MS;
 use phalanx_state_machine::memory_share::MemoryShare;
 
 use crate::net::peers::Capacity;
 use crate::replica::Replica;
-use crate::routing::catalog_reader::known_level;
+use crate::routing::catalog_reader::{has_feature, known_level};
 use crate::routing::node_state::NodeState;
 
 /// Interval between measurements. Queues that grow at the same time can exceed the budget by what they add
@@ -79,7 +79,7 @@ fn capacities(state: &NodeState, replica: &Replica) -> impl Iterator<Item = Capa
 
 /// The command that this node must propose as the replica's leader; `None` if nothing is to be forgotten.
 fn due_command(state: &NodeState, replica: &Replica) -> Option<Forget> {
-    if !replica.is_leader() || known_level(state) < Some(FORGETTING_LEVEL) {
+    if !replica.is_leader() || !has_feature(state, Feature::Forgetting) {
         return None;
     }
     let own = state.peers.get(state.node()).map(|own| own.capacity());

@@ -110,7 +110,7 @@ impl NodeRuntime {
             own_standby: None,
         };
         self.start_early_services(peer, admin, service, late_routes.clone(), metrics);
-        let bootstrapper = Bootstrapper::new(&config, Arc::clone(&identity_store), &platform);
+        let bootstrapper = Bootstrapper::new(&config, Arc::clone(&identity_store), platform);
         let identity = bootstrapper.join().await?;
         let node = identity.node;
         let cluster = identity.plan.cluster;

@@ -19,8 +19,8 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use parking_lot::Mutex;
 use phalanx_canary::Canary;
+use phalanx_levels::Feature;
 use phalanx_state_machine::command::{Batch, Command};
-use phalanx_state_machine::feature_level::{ID_MEMORY_LEVEL, LEVEL_IN_BATCHES};
 use phalanx_state_machine::ids::TimestampMs;
 use phalanx_state_machine::limits::KIND_MEMORY_BYTES_MAX;
 use phalanx_state_machine::wall_clock::WallClock;
@@ -99,7 +99,9 @@ impl FeatureLevel {
 
     /// The level to write into [`Batch::level`]; 0 while some node may not know that field.
     fn batch_level(&self) -> u32 {
-        Some(self.0.load(Ordering::Relaxed)).filter(|level| *level >= LEVEL_IN_BATCHES).unwrap_or(0)
+        Some(self.0.load(Ordering::Relaxed))
+            .filter(|level| Feature::LevelInBatches.is_in(*level))
+            .unwrap_or(0)
     }
 }
 
@@ -341,7 +343,7 @@ impl MachineClock {
         let level = self.level.batch_level();
         let wall_offset_ms = if level > 0 { self.wall_offset_ms(now_ms) } else { 0 };
         let memory_bytes_max =
-            if level >= ID_MEMORY_LEVEL { self.memory_bytes_max.load(Ordering::Relaxed) } else { 0 };
+            if Feature::IdMemory.is_in(level) { self.memory_bytes_max.load(Ordering::Relaxed) } else { 0 };
         Batch { level, wall_offset_ms, memory_bytes_max, ..Batch::new(now_ms, commands) }
     }
 

@@ -5,9 +5,9 @@
 
 use std::time::Duration;
 
+use phalanx_levels::Feature;
 use phalanx_state_machine::catalog::{Catalog, QueueEntry};
 use phalanx_state_machine::command::{QueueKind, QueueSettings};
-use phalanx_state_machine::feature_level::{GATEWAY_OPTIONS_LEVEL, OFFSETS_LEVEL, TAKE_LEVEL};
 use phalanx_state_machine::reply::Rejection;
 use tonic::Status;
 
@@ -126,34 +126,34 @@ fn check_level(state: &NodeState, check: impl Fn(&Catalog) -> Result<(), Rejecti
     checked.map_err(|rejection| status::from_rejection(&rejection))
 }
 
-/// Checks that all nodes support an option of [`GATEWAY_OPTIONS_LEVEL`]. Otherwise it would be ignored.
+/// Checks that all nodes support an option of [`Feature::GatewayOptions`]. Otherwise it would be ignored.
 ///
 /// # Errors
 /// `INVALID_ARGUMENT`, with the command that upgrades the cluster; `UNAVAILABLE` before the level is known.
 pub fn check_option_level(state: &NodeState, field: &str) -> Result<(), Status> {
-    missing_level(state, GATEWAY_OPTIONS_LEVEL)?.map_or(Ok(()), |why| Err(status::invalid(field, why)))
+    missing_level(state, Feature::GatewayOptions)?.map_or(Ok(()), |why| Err(status::invalid(field, why)))
 }
 
-/// Checks that all nodes support a field of [`TAKE_LEVEL`]. Otherwise it would be ignored.
+/// Checks that all nodes support a field of [`Feature::Take`]. Otherwise it would be ignored.
 ///
 /// # Errors
 /// `UNSUPPORTED`, with the command that upgrades the cluster; `UNAVAILABLE` before the level is known.
 pub fn check_take_level(state: &NodeState, field: &str) -> Result<(), Status> {
-    check_supported(state, TAKE_LEVEL, field)
+    check_supported(state, Feature::Take, field)
 }
 
-/// Checks that all nodes support the commands of [`OFFSETS_LEVEL`].
+/// Checks that all nodes support the commands of [`Feature::Offsets`].
 ///
 /// # Errors
 /// The same as for [`check_take_level`].
 pub fn check_offsets_level(state: &NodeState, call: &str) -> Result<(), Status> {
-    check_supported(state, OFFSETS_LEVEL, call)
+    check_supported(state, Feature::Offsets, call)
 }
 
-/// Rejects the feature `what` as `UNSUPPORTED` if the cluster's feature level is below `needed`.
-pub(crate) fn check_supported(state: &NodeState, needed: u32, what: &str) -> Result<(), Status> {
+/// Rejects `what` as `UNSUPPORTED` if the cluster lacks the feature that it needs.
+pub(crate) fn check_supported(state: &NodeState, feature: Feature, what: &str) -> Result<(), Status> {
     let unsupported = |why| status::new(Reason::Unsupported, format!("{what}: {why}"));
-    missing_level(state, needed)?.map(unsupported).map_or(Ok(()), Err)
+    missing_level(state, feature)?.map(unsupported).map_or(Ok(()), Err)
 }
 
 /// Reads this node's copy of the catalog, which may be stale.
@@ -168,11 +168,17 @@ pub(crate) fn known_level(state: &NodeState) -> Option<u32> {
     })
 }
 
-/// The error message for a cluster below the level `needed`, or `None` if the level suffices.
-fn missing_level(state: &NodeState, needed: u32) -> Result<Option<String>, Status> {
+/// Whether this node's copy of the catalog shows that the cluster has the feature.
+pub(crate) fn has_feature(state: &NodeState, feature: Feature) -> bool {
+    known_level(state).is_some_and(|level| feature.is_in(level))
+}
+
+/// The error message for a cluster that lacks the feature, or `None` if it has it.
+fn missing_level(state: &NodeState, feature: Feature) -> Result<Option<String>, Status> {
     let level =
         known_level(state).ok_or_else(|| status::unavailable("this node does not know the catalog yet"))?;
-    Ok((level < needed).then(|| {
+    let needed = feature.level();
+    Ok((!feature.is_in(level)).then(|| {
         format!(
             "needs feature level {needed}, and the cluster is at {level}: when all nodes run this version, run \
              `phalanx cluster upgrade`"

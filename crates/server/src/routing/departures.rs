@@ -1,17 +1,17 @@
 //! Lets the messages that are on their way out of a queue arrive, before its shard's leader proposes a
-//! command that would discard them: a purge, a seek, or a drop below [`FINISHED_TRANSFERS_LEVEL`].
+//! command that would discard them: a purge, a seek, or a drop below [`Feature::FinishedTransfers`].
 //!
 //! Older replicas cannot drain a deleted queue, so it keeps its name while its drop waits.
 
 use std::time::Duration;
 
+use phalanx_levels::Feature;
 use phalanx_state_machine::command::{Command, CommandKind};
-use phalanx_state_machine::feature_level::FINISHED_TRANSFERS_LEVEL;
 use phalanx_state_machine::ids::QueueUid;
 use phalanx_state_machine::machine::{Departures, Machine};
 use tonic::Status;
 
-use super::catalog_reader::{known_level, linearize, read_local};
+use super::catalog_reader::{has_feature, linearize, read_local};
 use super::node_state::NodeState;
 use crate::replica::Replica;
 use crate::status;
@@ -29,7 +29,7 @@ pub(crate) async fn wait_before(
     command: &Command,
 ) -> Result<(), Status> {
     let Some(CommandKind::DropQueue(drop)) = &command.kind else { return Ok(()) };
-    if known_level(state) >= Some(FINISHED_TRANSFERS_LEVEL) {
+    if has_feature(state, Feature::FinishedTransfers) {
         return Ok(());
     }
     // A new leader may not have applied a reject that its predecessor confirmed.

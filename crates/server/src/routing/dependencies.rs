@@ -8,10 +8,10 @@
 use std::time::Duration;
 
 use phalanx_canary::Canary;
+use phalanx_levels::Feature;
 use phalanx_proto::raft::v1::ReadIndexRequest;
 use phalanx_state_machine::catalog::Catalog;
 use phalanx_state_machine::command::{CommandKind, DependOn};
-use phalanx_state_machine::feature_level::DEPENDENCIES_LEVEL;
 use phalanx_state_machine::ids::RaftGroupId;
 use tonic::Status;
 
@@ -33,7 +33,7 @@ const RECORD_DELAY: Duration = Duration::from_millis(5);
 /// Whether this cluster records dependencies. It does so only while it has a standby.
 pub(crate) fn are_recorded(state: &NodeState) -> bool {
     let level = state.catalog().group.read(|machine| machine.catalog_state().map_or(0, Catalog::level));
-    level >= DEPENDENCIES_LEVEL
+    Feature::Dependencies.is_in(level)
         && !standbys::list(state).is_empty()
         && !Canary::StandbyTakesAnyOrder.is_planted()
 }

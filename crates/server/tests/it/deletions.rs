@@ -7,19 +7,19 @@ use phalanx_client::{
     Books, BooksQuery, Client, Conditions, EndReason, Extended, Place, QueueCondition, QueueSettings,
     QueueStatsQuery, Selection, SelectionAction, SubscriptionSettings, TopicSettings,
 };
+use phalanx_levels::{Feature, LEVEL};
 use phalanx_server::routing::remote_command::run_with_retry;
 use phalanx_server::status::{Reason, has_reason};
 use phalanx_state_machine::command::{
     BeginRestore, CommandKind, HandOverStep, NameRestored, Transfer, TransferMessage,
 };
-use phalanx_state_machine::feature_level::{FINISHED_TRANSFERS_LEVEL, LEVEL};
 use phalanx_state_machine::limits::{FORWARD_WINDOW_MESSAGES, SOURCES_MAX};
 
 use crate::support::{SOON, TestCluster, eventually};
 use crate::targets::hand_over;
 use crate::topics::{client, drain};
 
-const OLD_LEVEL: u32 = FINISHED_TRANSFERS_LEVEL - 1;
+const OLD_LEVEL: u32 = Feature::FinishedTransfers.level() - 1;
 
 /// Three nodes with two shards.
 async fn start_at(level: u32) -> (TestCluster, Client) {

@@ -1,5 +1,6 @@
 //! Cluster membership: which disks are admitted and rejected, and leadership transfers.
 
+use phalanx_levels::LEVEL;
 use phalanx_proto::raft::v1::node_client::NodeClient;
 use phalanx_proto::raft::v1::{HelloRequest, JoinRequest};
 use phalanx_proto::v1::{
@@ -10,7 +11,6 @@ use phalanx_raft::{ConnectionPurpose, RaftOptions};
 use phalanx_server::StartError;
 use phalanx_server::node::bootstrap::{ADMISSION_RETRY_MAX, BootstrapError};
 use phalanx_state_machine::command::{CommandKind, NodeState, Tick};
-use phalanx_state_machine::feature_level::LEVEL;
 use phalanx_state_machine::machine::Machine;
 
 use crate::message_calls::{create, info, move_leader};

@@ -6,10 +6,11 @@
 
 use std::collections::BTreeSet;
 
+use phalanx_levels::Feature;
+
 use super::namespace::{Namespace, counts_in_quota, quota_bytes};
 use super::{Catalog, QueueEntry, names};
 use crate::command::{Access, AccessRule, DeleteAccess, Quota, RevokeAccessKeys};
-use crate::feature_level::{COMMON_ROLE_LEVEL, OBJECT_RULES_LEVEL, ROLE_PUNCTUATION_LEVEL};
 use crate::ids::QueueUid;
 use crate::limits::{ACCESS_MAX, ACCESS_ROLES_MAX, ACCESS_RULES_MAX, COMMON_ROLE, PASSWORD_HASH_BYTES_MAX};
 use crate::reply::{Rejection, Reply};
@@ -24,12 +25,6 @@ const CERTIFICATE_PREFIX: &str = "cert:";
 const TOKEN_PREFIX: &str = "token:";
 /// Prefix of entries about a namespace.
 const NAMESPACE_PREFIX: &str = "namespace:";
-/// The feature level from which there are quotas, and entries for tokens.
-const QUOTA_LEVEL: u32 = 2;
-/// The feature level from which access keys can be revoked.
-const REVOCATION_LEVEL: u32 = 4;
-/// The feature level from which the gateways' own queues do not count in a quota.
-const GATEWAYS_EXEMPT_LEVEL: u32 = 9;
 
 /// Validates an entry, without comparing it with others.
 pub(super) fn check_access(access: &Access) -> Result<(), String> {
@@ -84,10 +79,11 @@ fn is_plain(letter: char) -> bool {
 /// others.
 fn check_role_name(name: &str, level: u32) -> Result<(), String> {
     let has_punctuation = name.strip_prefix(ROLE_PREFIX).is_some_and(|role| !role.chars().all(is_plain));
-    if has_punctuation && name != COMMON_ROLE && level < ROLE_PUNCTUATION_LEVEL {
+    if has_punctuation && name != COMMON_ROLE && !Feature::RolePunctuation.is_in(level) {
         return Err(format!(
             "a role's name has letters, digits, `.`, `-`, `_` and `@`; other punctuation needs feature level \
-             {ROLE_PUNCTUATION_LEVEL}: first run `phalanx cluster upgrade`"
+             {needed}: first run `phalanx cluster upgrade`",
+            needed = Feature::RolePunctuation.level()
         ));
     }
     Ok(())
@@ -152,9 +148,10 @@ impl Catalog {
     /// Rejects actions above the cluster's feature level. Replicas of older releases reject them, so all
     /// replicas must.
     fn check_actions(&self, access: &Access) -> Result<(), String> {
-        if access.names_subscribe() && self.level() < OBJECT_RULES_LEVEL {
+        if access.names_subscribe() && !Feature::ObjectRules.is_in(self.level()) {
             return Err(format!(
-                "`subscribe` needs feature level {OBJECT_RULES_LEVEL}: first run `phalanx cluster upgrade`"
+                "`subscribe` needs feature level {needed}: first run `phalanx cluster upgrade`",
+                needed = Feature::ObjectRules.level()
             ));
         }
         Ok(())
@@ -175,7 +172,7 @@ impl Catalog {
         let quota =
             self.find_access(&format!("{NAMESPACE_PREFIX}{namespace}")).and_then(|(_, access)| access.quota);
         let Some(quota) = quota else { return Ok(()) };
-        let counts_gateways = self.level() < GATEWAYS_EXEMPT_LEVEL;
+        let counts_gateways = !Feature::GatewaysExempt.is_in(self.level());
         let index = self.namespaces.get(namespace);
         let (count, bytes) = index.map_or((0, 0), |index| index.quota_usage(counts_gateways));
         let mut added = 0;
@@ -210,11 +207,12 @@ impl Catalog {
 
     /// Like [`Self::put_access`], for entries that the first feature level does not know.
     pub(super) fn put_new_access(&mut self, command: &Access) -> Result<Reply, Rejection> {
-        if self.level() < QUOTA_LEVEL {
+        if !Feature::Quotas.is_in(self.level()) {
             return Err(Rejection::Invalid(format!(
-                "quotas and names of tokens are known from feature level {QUOTA_LEVEL} on, and the cluster is at {}: when all nodes \
-                 run this version, run `phalanx cluster upgrade`",
-                self.level()
+                "quotas and names of tokens are known from feature level {needed} on, and the cluster is at \
+                 {}: when all nodes run this version, run `phalanx cluster upgrade`",
+                self.level(),
+                needed = Feature::Quotas.level()
             )));
         }
         self.replace_access(command)
@@ -229,9 +227,10 @@ impl Catalog {
     }
 
     fn replace_access(&mut self, command: &Access) -> Result<Reply, Rejection> {
-        if command.name == COMMON_ROLE && self.level() < COMMON_ROLE_LEVEL {
+        if command.name == COMMON_ROLE && !Feature::CommonRole.is_in(self.level()) {
             return Err(Rejection::Invalid(format!(
-                "{COMMON_ROLE} needs feature level {COMMON_ROLE_LEVEL}: first run `phalanx cluster upgrade`"
+                "{COMMON_ROLE} needs feature level {needed}: first run `phalanx cluster upgrade`",
+                needed = Feature::CommonRole.level()
             )));
         }
         self.check_actions(command).map_err(Rejection::Invalid)?;
@@ -308,11 +307,12 @@ impl Catalog {
 
     /// Revokes the access keys that an entry has now.
     pub(super) fn revoke_access_keys(&mut self, command: &RevokeAccessKeys) -> Result<Reply, Rejection> {
-        if self.level() < REVOCATION_LEVEL {
+        if !Feature::Revocation.is_in(self.level()) {
             return Err(Rejection::Invalid(format!(
-                "access keys can be revoked from feature level {REVOCATION_LEVEL} on, and the cluster is at {}: when all nodes run \
-                 this version, run `phalanx cluster upgrade`",
-                self.level()
+                "access keys can be revoked from feature level {needed} on, and the cluster is at {}: when \
+                 all nodes run this version, run `phalanx cluster upgrade`",
+                self.level(),
+                needed = Feature::Revocation.level()
             )));
         }
         let Some((uid, known)) = self.find_access(&command.name) else {

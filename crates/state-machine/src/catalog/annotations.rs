@@ -4,11 +4,11 @@
 //! annotations alone needs no confirmation from the shard.
 
 use bytes::Bytes;
+use phalanx_levels::Feature;
 
 use super::filters::long_filter_bytes;
 use super::{Catalog, QueueEntry, names};
 use crate::command::{Annotations, CreateAnnotated, UpdateAnnotated};
-use crate::feature_level::ANNOTATIONS_LEVEL;
 use crate::ids::TimestampMs;
 use crate::limits::{ANNOTATION_BYTES_MAX, ANNOTATION_BYTES_TOTAL_MAX};
 use crate::reply::{Rejection, Reply};
@@ -60,13 +60,14 @@ impl Catalog {
     /// # Errors
     /// If the cluster is below their feature level.
     pub fn check_annotations_level(&self) -> Result<(), Rejection> {
-        if self.level() >= ANNOTATIONS_LEVEL {
+        if Feature::Annotations.is_in(self.level()) {
             return Ok(());
         }
         Err(Rejection::Invalid(format!(
-            "there are annotations from feature level {ANNOTATIONS_LEVEL} on, and the cluster is at {}: when all nodes run this \
-             version, run `phalanx cluster upgrade`",
-            self.level()
+            "there are annotations from feature level {needed} on, and the cluster is at {}: when all nodes \
+             run this version, run `phalanx cluster upgrade`",
+            self.level(),
+            needed = Feature::Annotations.level()
         )))
     }
 
@@ -119,7 +120,7 @@ mod tests {
 
     #[test]
     fn a_cluster_that_is_full_of_annotations_lets_them_shrink() {
-        let mut catalog = Catalog { level: ANNOTATIONS_LEVEL, ..Catalog::new() };
+        let mut catalog = Catalog { level: Feature::Annotations.level(), ..Catalog::new() };
         let annotations = |value: &'static [u8]| Annotations::from([("tag".into(), value.into())]);
         let (namespace, name) = ("default".to_owned(), "q".to_owned());
         let entry = QueueEntry {

@@ -4,9 +4,10 @@
 //! makes a new version of the row: the catalog's leader tells the shard before it confirms the version, and
 //! the confirmation removes the record.
 
+use phalanx_levels::Feature;
+
 use super::{Catalog, QueueEntry};
 use crate::command::Transferred;
-use crate::feature_level::{FINISHED_TRANSFERS_LEVEL, NAMED_TARGETS_LEVEL};
 use crate::ids::{QueueUid, RaftGroupId, Sequence};
 use crate::reply::{Rejection, Reply};
 
@@ -27,11 +28,11 @@ pub struct Arrival {
 impl Catalog {
     /// Records an arrival in the source's row. A retried or late command changes nothing.
     pub(super) fn note_arrival(&mut self, command: Transferred) -> Result<Reply, Rejection> {
-        if self.level() < NAMED_TARGETS_LEVEL {
+        if !Feature::NamedTargets.is_in(self.level()) {
             return Err(Rejection::Unsupported);
         }
         let Transferred { uid, through, target } = command;
-        let may_drain = self.level() >= FINISHED_TRANSFERS_LEVEL;
+        let may_drain = Feature::FinishedTransfers.is_in(self.level());
         if let Some(shard) = self.queue(target).map(|row| row.group)
             && let Some(mut source) = self.queue(uid).filter(|row| !row.is_deleted() || may_drain).cloned()
             && !source.arrivals.iter().any(|known| known.target == target && known.through >= through)

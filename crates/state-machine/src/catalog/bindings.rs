@@ -3,9 +3,10 @@
 
 use std::collections::BTreeMap;
 
+use phalanx_levels::Feature;
+
 use super::{Catalog, QueueEntry, QueueState};
 use crate::command::{CreateQueue, QueueKind};
-use crate::feature_level::NAMED_TARGETS_LEVEL;
 use crate::ids::QueueUid;
 use crate::limits::{HOPS_MAX, INBOXES_MAX, SNS_TOPIC_SUFFIX, TOPIC_TREE_NAME};
 use crate::reply::Rejection;
@@ -87,7 +88,7 @@ impl Catalog {
     /// Gives a queue those bindings that feed by name and fed an earlier queue of its name, with their
     /// backlogs. It must be live, because their inboxes are opened next. A queue closes no cycle of bindings.
     pub(super) fn inherit_bindings(&mut self, uid: QueueUid) {
-        if self.level() < NAMED_TARGETS_LEVEL {
+        if !Feature::NamedTargets.is_in(self.level()) {
             return;
         }
         let can_be_fed = |row: &&QueueEntry| {
@@ -113,7 +114,7 @@ impl Catalog {
     /// Rejects a new partitioned queue that a binding waits for, since its messages would never arrive.
     pub(super) fn check_inherits_no_binding(&self, queue: &QueueEntry) -> Result<(), Rejection> {
         match self.bindings_into_name(queue).next() {
-            Some(binding) if self.level() >= NAMED_TARGETS_LEVEL => Err(Rejection::Invalid(format!(
+            Some(binding) if Feature::NamedTargets.is_in(self.level()) => Err(Rejection::Invalid(format!(
                 "the binding {:?} feeds this name, and cannot feed a partitioned queue: end that \
                  subscription first",
                 binding.name

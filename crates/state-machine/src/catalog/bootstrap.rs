@@ -21,7 +21,7 @@ impl Catalog {
             )));
         }
         check(command).map_err(Rejection::Invalid)?;
-        if command.level > crate::feature_level::LEVEL {
+        if command.level > phalanx_levels::LEVEL {
             return Err(Rejection::Unsupported);
         }
         self.set_cluster(command.cluster);

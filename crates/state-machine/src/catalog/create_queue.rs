@@ -1,10 +1,11 @@
 //! `CreateQueue`: adds a row in the state `creating`, and places the queue on the least loaded shard.
 
+use phalanx_levels::Feature;
+
 use super::annotations::check_same_annotations;
 use super::policies::ResolvedSettings;
 use super::{Catalog, QueueEntry, QueueState, TopicName, names, settings};
 use crate::command::{Annotations, CreateQueue, QueueKind, QueueSettings, Source};
-use crate::feature_level::TRANSACTION_RESULTS_LEVEL;
 use crate::ids::{RaftGroupId, TimestampMs};
 use crate::reply::{Rejection, Reply};
 
@@ -29,7 +30,9 @@ impl Catalog {
         let owner = self.owner_for(command, known)?;
         let neighbour = match self.neighbour_of(command) {
             // The neighbour may have been deleted since the first attempt, and a retry must still succeed.
-            Err(Rejection::Invalid(_)) if known.is_some() && self.level() >= TRANSACTION_RESULTS_LEVEL => {
+            Err(Rejection::Invalid(_))
+                if known.is_some() && Feature::TransactionResults.is_in(self.level()) =>
+            {
                 None
             }
             neighbour => neighbour?.cloned(),

@@ -4,9 +4,10 @@
 //! A full target can make that take any time. So such a row gives up its name, and is not pending until its
 //! shard reports that it is drained. It still counts in the quota of its namespace.
 
+use phalanx_levels::Feature;
+
 use super::{Catalog, QueueEntry, QueueState, invalid};
 use crate::command::{ConfirmQueue, DeleteQueue};
-use crate::feature_level::FINISHED_TRANSFERS_LEVEL;
 use crate::ids::QueueUid;
 use crate::limits::DRAINING_PREFIX;
 use crate::reply::{Rejection, Reply};
@@ -35,7 +36,7 @@ impl Catalog {
     /// Frees the name of a draining queue, and those of its subscriptions and bindings. A late or retried
     /// command succeeds without effect.
     pub(super) fn confirm_draining(&mut self, command: ConfirmQueue) -> Result<Reply, Rejection> {
-        if self.level() < FINISHED_TRANSFERS_LEVEL {
+        if !Feature::FinishedTransfers.is_in(self.level()) {
             return Err(Rejection::Unsupported);
         }
         let Some(mut entry) = self.queue(command.uid).cloned() else { return Ok(Reply::Done) };
@@ -60,7 +61,7 @@ impl Catalog {
     /// draining row has got, it discards the messages. By uid, it is how a shard reports a drained queue.
     /// Either way the row is pending again.
     pub(super) fn delete_again(&mut self, command: &DeleteQueue) -> Option<Reply> {
-        if self.level() < FINISHED_TRANSFERS_LEVEL {
+        if !Feature::FinishedTransfers.is_in(self.level()) {
             return None;
         }
         let named = self.lookup(&command.namespace, &command.name);

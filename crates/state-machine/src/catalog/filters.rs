@@ -1,10 +1,10 @@
 //! Validates the conditions (routing-key pattern and header filter) of a subscription or binding.
 
 use phalanx_filter::{BASIC_BYTES_MAX, Filter, Options};
+use phalanx_levels::Feature;
 
 use super::{Catalog, QueueEntry, invalid};
 use crate::command::{Source, TopicPosition, TopicPositionKind};
-use crate::feature_level::{EXTENDED_FILTERS_LEVEL, FILTER_OPTIONS_LEVEL, LONG_NUMBERS_LEVEL};
 use crate::limits::ANNOTATION_BYTES_TOTAL_MAX;
 use crate::queue::{NO_PAST_COPIES, parse_conditions};
 use crate::reply::Rejection;
@@ -16,12 +16,12 @@ pub(super) fn long_filter_bytes(source: Option<&Source>) -> u64 {
     source.map_or(0, |source| source.filter.len().saturating_sub(BASIC_BYTES_MAX) as u64)
 }
 
-fn level_of(filter: &Filter) -> Option<u32> {
+fn feature_of(filter: &Filter) -> Option<Feature> {
     if filter.options() != Options::default() {
-        return Some(FILTER_OPTIONS_LEVEL);
+        return Some(Feature::FilterOptions);
     }
-    let level = if filter.has_long_number() { LONG_NUMBERS_LEVEL } else { EXTENDED_FILTERS_LEVEL };
-    filter.is_extended().then_some(level)
+    let feature = if filter.has_long_number() { Feature::LongNumbers } else { Feature::ExtendedFilters };
+    filter.is_extended().then_some(feature)
 }
 
 impl Source {
@@ -33,10 +33,10 @@ impl Source {
         parse_conditions(self).map(drop)
     }
 
-    /// The feature level that its filter needs, unless it is a basic one.
+    /// The feature that its filter needs, unless it is a basic one.
     #[must_use]
-    pub fn filter_level(&self) -> Option<u32> {
-        level_of(&parse_conditions(self).ok()?.1?)
+    pub fn filter_feature(&self) -> Option<Feature> {
+        feature_of(&parse_conditions(self).ok()?.1?)
     }
 
     fn makes_copies(&self) -> bool {
@@ -55,7 +55,8 @@ impl Catalog {
         start: Option<&TopicPosition>,
     ) -> Result<(), Rejection> {
         let (_, Some(filter)) = parse_conditions(source).map_err(Rejection::Invalid)? else { return Ok(()) };
-        if let Some(needed) = level_of(&filter).filter(|needed| self.level() < *needed) {
+        if let Some(feature) = feature_of(&filter).filter(|feature| !feature.is_in(self.level())) {
+            let needed = feature.level();
             return Err(invalid(format!(
                 "filter: its syntax or size needs feature level {needed}, and the cluster \
                  is at {}: when all nodes run this version, run `phalanx cluster upgrade`",

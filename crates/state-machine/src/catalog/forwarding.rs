@@ -1,9 +1,10 @@
 //! Resolves the setting `forward_to`, which follows a name. Its uid is that of the queue or topic that has
 //! the name now, or else 0.
 
+use phalanx_levels::Feature;
+
 use super::upgrade_filters::JMS_ANNOTATION;
 use super::{Catalog, QueueEntry};
-use crate::feature_level::NAMED_TARGETS_LEVEL;
 use crate::ids::QueueUid;
 
 /// The suffix for a JMS subscription's *feed*: the subscription that brings it the messages of a second
@@ -38,7 +39,7 @@ impl Catalog {
     }
 
     fn can_be_fed(&self, row: &QueueEntry) -> bool {
-        self.level() >= NAMED_TARGETS_LEVEL
+        Feature::NamedTargets.is_in(self.level())
             && row.is_standalone()
             && row.annotations.contains_key(JMS_ANNOTATION)
     }

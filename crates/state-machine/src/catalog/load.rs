@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 
+use phalanx_levels::LEVEL;
 use prost::Message;
 
 use super::access::check_access;
@@ -15,7 +16,6 @@ use super::queries::is_pending;
 use super::rows::{FORMAT, HeaderRow, RowId};
 use super::{Catalog, Draining, QueueEntry, QueueState, names, settings};
 use crate::command::{Access, GroupRow, NodeRow, PutPolicy, QueueKind};
-use crate::feature_level::LEVEL;
 use crate::limits::{ACCESS_MAX, COUNTER_END, POLICIES_MAX};
 use crate::machine::LoadError;
 use crate::queue::parse_conditions;

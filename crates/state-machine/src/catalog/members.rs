@@ -9,11 +9,12 @@
 
 use std::collections::BTreeSet;
 
+use phalanx_levels::Feature;
+
 use super::{Catalog, GROUPS_MAX, NODE_ID_MAX, NODES_MAX, REPLICAS_MAX, invalid};
 use crate::command::{
     Balance, ConfirmGroup, GroupRow, JoinNode, NodeRow, NodeState, PlaceGroup, ReplicaRow, SetNode,
 };
-use crate::feature_level::{AUTO_BALANCE_LEVEL, FORGETTING_LEVEL};
 use crate::ids::{Id128, NodeId, replica_slot};
 use crate::reply::{Rejection, Reply};
 
@@ -108,7 +109,7 @@ impl Catalog {
             zone: command.zone.clone(),
             ..NodeRow::default()
         };
-        if self.level() >= AUTO_BALANCE_LEVEL {
+        if Feature::AutoBalance.is_in(self.level()) {
             row.machine.clone_from(&command.machine);
         }
         if let Some(before) = before {
@@ -181,7 +182,7 @@ impl Catalog {
         if texts.into_iter().any(|text| text.len() > TEXT_BYTES_MAX) {
             return Err(invalid(format!("an address or zone has more than {TEXT_BYTES_MAX} bytes")));
         }
-        if self.level() >= AUTO_BALANCE_LEVEL && command.machine.len() > TEXT_BYTES_MAX {
+        if Feature::AutoBalance.is_in(self.level()) && command.machine.len() > TEXT_BYTES_MAX {
             return Err(invalid(format!("the name of a machine has more than {TEXT_BYTES_MAX} bytes")));
         }
         let Some(row) = self.nodes.get(&node) else {
@@ -210,7 +211,7 @@ impl Catalog {
     /// The removed node whose row makes way when the catalog has [`NODES_MAX`]: of those that no group lists,
     /// the one that joined first. Its disk is still turned away afterwards, as that of an unknown node.
     fn forgettable_node(&self) -> Option<NodeId> {
-        if self.level() < FORGETTING_LEVEL {
+        if !Feature::Forgetting.is_in(self.level()) {
             return None;
         }
         let replicas = self.groups.values().flat_map(|group| group.replicas.iter().chain(&group.leaving));
@@ -310,7 +311,7 @@ impl Catalog {
             let is_old = |old: &ReplicaRow| old.replica == replica.replica && old.node == node;
             if replica.replica != 0 {
                 // Its node keeps a leaving replica until the group has confirmed, so it can still stay.
-                let stays = self.level() >= AUTO_BALANCE_LEVEL
+                let stays = Feature::AutoBalance.is_in(self.level())
                     && self.is_on_current_disk(replica)
                     && row.leaving.iter().any(is_old);
                 if !stays && !row.replicas.iter().any(is_old) {

@@ -50,7 +50,6 @@ use crate::command::{
     Access, Annotations, CommandKind, GroupRow, NodeRow, PutPolicy, QueueKind, QueueSettings, Source,
     TopicPosition,
 };
-use crate::feature_level::MANY_QUEUES_LEVEL;
 use crate::ids::{Id128, NodeId, QueueUid, RaftGroupId, TimestampMs};
 use crate::reply::{Rejection, Reply};
 use crate::wall_clock::WallClock;
@@ -58,6 +57,7 @@ use crate::wall_clock::WallClock;
 pub use arrivals::Arrival;
 pub use draining::Draining;
 use namespace::Namespace;
+use phalanx_levels::Feature;
 pub use policies::{PolicyShare, check_policy};
 pub use queue_balance::QUEUE_LOAD_MIN;
 use records::RecordStore;
@@ -66,8 +66,8 @@ pub use standalone::{TopicName, is_standalone_name};
 
 /// Maximum number of queues of a cluster, in any state.
 pub const QUEUES_MAX: usize = 1_000_000;
-/// Maximum number of queues below [`MANY_QUEUES_LEVEL`].
-const QUEUES_MAX_BELOW_LEVEL: usize = 100_000;
+/// Maximum number of queues below [`Feature::ManyQueues`].
+const OLDER_QUEUES_MAX: usize = 100_000;
 /// Maximum number of nodes that the catalog has rows of, including removed ones.
 pub const NODES_MAX: usize = 1_000;
 /// Highest id of a node.
@@ -338,8 +338,8 @@ impl Catalog {
         let level = self.level();
         let why = if count > QUEUES_MAX {
             format!("{QUEUES_MAX}: delete some first")
-        } else if count > QUEUES_MAX_BELOW_LEVEL && level < MANY_QUEUES_LEVEL {
-            format!("{QUEUES_MAX_BELOW_LEVEL} at feature level {level}: run `phalanx cluster upgrade`")
+        } else if count > OLDER_QUEUES_MAX && !Feature::ManyQueues.is_in(level) {
+            format!("{OLDER_QUEUES_MAX} at feature level {level}: run `phalanx cluster upgrade`")
         } else {
             return Ok(());
         };

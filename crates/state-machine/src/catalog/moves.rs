@@ -8,11 +8,10 @@
 //!
 //! Invariant: an aborted migration never switches the shard, so the source can safely reopen the queue.
 
+use phalanx_levels::{Feature, LEVEL};
+
 use super::{Catalog, Migration, PreviousShard, QueueEntry, QueueState, invalid};
 use crate::command::{MoveQueue, MoveStep, QueueKind, RaiseLevel, StepMove};
-use crate::feature_level::{
-    KEY_RETENTION_LEVEL, LEVEL, LIVE_MOVES_LEVEL, MIGRATION_LEVEL, NAMED_TARGETS_LEVEL,
-};
 use crate::ids::{QueueUid, TimestampMs};
 use crate::limits::OUTBOX_PREFIX;
 use crate::reply::{Rejection, Reply};
@@ -49,11 +48,11 @@ impl Catalog {
             return Err(Rejection::Unsupported);
         }
         if command.level > self.level() {
-            if self.level() == KEY_RETENTION_LEVEL {
+            if self.level() == Feature::KeyRetention.level() {
                 self.keep_timestamp_limits();
             }
             // A second upgrade of the gateways' objects would undo what their users have set since the first.
-            let has_older_objects = self.level() < NAMED_TARGETS_LEVEL;
+            let has_older_objects = !Feature::NamedTargets.is_in(self.level());
             self.replace_header(&super::rows::HeaderRow { level: command.level, ..self.header() });
             if has_older_objects {
                 self.exempt_gateway_queues();
@@ -105,11 +104,12 @@ impl Catalog {
     fn queue_to_move(&self, command: &MoveQueue) -> Result<&QueueEntry, Rejection> {
         let entry = self.lookup(&command.namespace, &command.name);
         let entry = entry.filter(|entry| entry.state() != QueueState::Deleting).ok_or(Rejection::NotFound)?;
-        if self.level() < MIGRATION_LEVEL {
+        if !Feature::Migration.is_in(self.level()) {
             return Err(invalid(format!(
-                "queues move from feature level {MIGRATION_LEVEL} on, and the cluster is at {}: when all nodes run this version, run \
-                 `phalanx cluster upgrade`",
-                self.level()
+                "queues move from feature level {needed} on, and the cluster is at {}: when all nodes run \
+                 this version, run `phalanx cluster upgrade`",
+                self.level(),
+                needed = Feature::Migration.level()
             )));
         }
         if matches!(entry.kind(), QueueKind::Subscription | QueueKind::Binding) {
@@ -159,7 +159,7 @@ impl Catalog {
         let migration = Migration {
             shard: command.shard,
             begun_ms: now_ms,
-            is_live: self.level() >= LIVE_MOVES_LEVEL,
+            is_live: Feature::LiveMoves.is_in(self.level()),
             is_automatic,
             ..Migration::default()
         };
@@ -213,7 +213,7 @@ impl Catalog {
         entry: QueueEntry,
         colocation_uid: QueueUid,
     ) -> Result<Reply, Rejection> {
-        if self.level() < MIGRATION_LEVEL
+        if !Feature::Migration.is_in(self.level())
             || entry.colocation_uid() == colocation_uid
             || is_outbox(&entry.name)
         {
@@ -230,7 +230,7 @@ impl Catalog {
 
     /// The colocation uid of a new queue that is colocated with `neighbour`; 0: it may be on any shard.
     pub(super) fn colocation_for_new(&self, name: &str, neighbour: Option<&QueueEntry>) -> QueueUid {
-        let may_move = self.level() >= MIGRATION_LEVEL && !is_outbox(name);
+        let may_move = Feature::Migration.is_in(self.level()) && !is_outbox(name);
         neighbour.filter(|_| may_move).map_or(0, QueueEntry::colocation_uid)
     }
 

@@ -7,15 +7,13 @@
 //! A queue whose dead letters go to a gateway only loses its owner. The gateway deletes it after it has got
 //! them.
 
+use phalanx_levels::Feature;
+
 use super::{Catalog, QueueEntry, QueueState, invalid};
 use crate::command::{CreateQueue, QueueKind, QueueSettings};
-use crate::feature_level::GATEWAY_OPTIONS_LEVEL;
 use crate::ids::QueueUid;
 use crate::limits::{GATEWAY_PREFIX, TEMPORARY_EXPIRES_MS_MAX};
 use crate::reply::Rejection;
-
-/// Older gateways would not delete a queue that has outlasted its owner.
-const OUTLASTING_LEVEL: u32 = 9;
 
 /// Namespace, name of the owner, and the queue that it owns.
 pub(super) type Ownership = (String, String, QueueUid);
@@ -48,7 +46,7 @@ impl Catalog {
         known: Option<&QueueEntry>,
     ) -> Result<String, Rejection> {
         let name = &command.owner;
-        if name.is_empty() || self.level() < GATEWAY_OPTIONS_LEVEL {
+        if name.is_empty() || !Feature::GatewayOptions.is_in(self.level()) {
             return Ok(String::new());
         }
         if let Some(known) =
@@ -77,7 +75,7 @@ impl Catalog {
     pub(super) fn outlasts_owner(&self, owned: &QueueEntry) -> bool {
         !owned.owner.is_empty()
             && owned.settings.dead_letter.starts_with(GATEWAY_PREFIX)
-            && self.level() >= OUTLASTING_LEVEL
+            && Feature::Outlasting.is_in(self.level())
     }
 
     /// The queues that a queue owns.

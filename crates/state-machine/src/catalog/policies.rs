@@ -13,12 +13,12 @@ use std::ops::Bound;
 
 use bytes::{Buf as _, Bytes};
 use phalanx_filter::Pattern;
+use phalanx_levels::Feature;
 use prost::Message as _;
 use prost::encoding::{DecodeContext, decode_key, skip_field};
 
 use super::{Catalog, QUEUES_MAX, QueueEntry, QueueState, names, settings};
 use crate::command::{DeletePolicy, PutPolicy, QueueKind, QueueSettings};
-use crate::feature_level::{GATEWAY_OPTIONS_LEVEL, MANY_QUEUES_LEVEL};
 use crate::ids::QueueUid;
 use crate::limits::{self, POLICIES_MAX, POLICY_QUEUES_MAX};
 use crate::parts::whole_name;
@@ -119,7 +119,7 @@ impl RankedPolicies {
         let mut policies: Vec<_> = parsed.collect();
         let rank = |one: &ParsedPolicy| (Reverse(one.policy.precedence), one.policy.name.clone());
         policies.sort_by_cached_key(rank);
-        Self { policies, for_queues: true, skips_gateways: level >= GATEWAY_OPTIONS_LEVEL }
+        Self { policies, for_queues: true, skips_gateways: Feature::GatewayOptions.is_in(level) }
     }
 
     /// The settings of a queue with these own settings.
@@ -268,7 +268,7 @@ impl Catalog {
         }
         // A retry changes nothing, however many queues the policy matches by now.
         let is_repeated = known.and_then(|uid| self.policies.get(&uid)) == Some(&policy);
-        if is_repeated && self.level() >= MANY_QUEUES_LEVEL {
+        if is_repeated && Feature::ManyQueues.is_in(self.level()) {
             return Ok(Reply::Done);
         }
         let changed = self.changed_by(&policy.namespace, &policy.name, Some(&policy))?;

@@ -5,10 +5,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use phalanx_levels::Feature;
+
 use super::rows::HeaderRow;
 use super::{Catalog, QueueEntry, invalid};
 use crate::command::{BalanceAction, BalanceQueues, MoveQueue};
-use crate::feature_level::LIVE_MOVES_LEVEL;
 use crate::ids::{QueueUid, RaftGroupId, TimestampMs};
 use crate::reply::{Rejection, Reply};
 
@@ -19,7 +20,7 @@ impl Catalog {
     /// Whether queues are moved automatically.
     #[must_use]
     pub fn balances_queues(&self) -> bool {
-        self.level() >= LIVE_MOVES_LEVEL && !self.queue_balancing_off
+        Feature::LiveMoves.is_in(self.level()) && !self.queue_balancing_off
     }
 
     /// The last recorded load of each shard that had a noticeable one.
@@ -74,7 +75,8 @@ impl Catalog {
         command: &BalanceQueues,
     ) -> Result<Reply, Rejection> {
         let action = BalanceAction::try_from(command.action).ok();
-        let action = action.filter(|_| self.level() >= LIVE_MOVES_LEVEL).ok_or(Rejection::Unsupported)?;
+        let action =
+            action.filter(|_| Feature::LiveMoves.is_in(self.level())).ok_or(Rejection::Unsupported)?;
         match action {
             BalanceAction::RecordLoads => {
                 let mut shard_loads = command.loads.clone();
@@ -104,7 +106,7 @@ impl Catalog {
 
     /// Whether the balancer may move a new queue or topic.
     pub(super) fn balances_new(&self, neighbour: Option<&QueueEntry>) -> bool {
-        neighbour.map_or(self.level() >= LIVE_MOVES_LEVEL, |neighbour| neighbour.is_balanced)
+        neighbour.map_or(Feature::LiveMoves.is_in(self.level()), |neighbour| neighbour.is_balanced)
     }
 
     fn may_balance(&self, entry: &QueueEntry, to: RaftGroupId) -> bool {

@@ -15,12 +15,12 @@ mod store;
 use std::ops::Bound;
 
 use bytes::Bytes;
+use phalanx_levels::Feature;
 use prost::Message as _;
 
 use super::rows::{HeaderRow, RowId};
 use super::{Catalog, names};
 use crate::command::{DeleteRecord, NameRestored, PutRecord};
-use crate::feature_level::{RECORDS_LEVEL, REPLACING_RESTORE_LEVEL};
 use crate::ids::Id128;
 use crate::limits::{
     COUNTER_END, GATEWAY_PREFIX, RECORD_DELETIONS_MAX, RECORD_KEY_BYTES_MAX, RECORD_VALUE_BYTES_MAX,
@@ -169,13 +169,14 @@ impl Catalog {
     }
 
     fn check_records_level(&self) -> Result<(), Rejection> {
-        if self.level() >= RECORDS_LEVEL {
+        if Feature::Records.is_in(self.level()) {
             return Ok(());
         }
         Err(Rejection::Invalid(format!(
-            "records are known from feature level {RECORDS_LEVEL} on, and the cluster is at {}: when all nodes run this version, run \
-             `phalanx cluster upgrade`",
-            self.level()
+            "records are known from feature level {needed} on, and the cluster is at {}: when all nodes run \
+             this version, run `phalanx cluster upgrade`",
+            self.level(),
+            needed = Feature::Records.level()
         )))
     }
 
@@ -205,7 +206,7 @@ impl Catalog {
     /// # Errors
     /// If they cannot be added.
     pub(super) fn new_records(&self, command: &NameRestored) -> Result<Vec<RecordRow>, Rejection> {
-        if self.level() < RECORDS_LEVEL {
+        if !Feature::Records.is_in(self.level()) {
             return Ok(Vec::new());
         }
         // Half of all versions stay for the changes that follow.
@@ -224,7 +225,8 @@ impl Catalog {
     /// Whether a record of a backup is stored. One that exists stays, unless it is a gateway's: those
     /// describe queues and topics, so they must come from where these come from.
     fn takes_restored(&self, row: &RecordRow) -> bool {
-        let may_replace = self.level() >= REPLACING_RESTORE_LEVEL && row.kind.starts_with(GATEWAY_PREFIX);
+        let may_replace =
+            Feature::ReplacingRestore.is_in(self.level()) && row.kind.starts_with(GATEWAY_PREFIX);
         let known = self.record(&row.namespace, &row.kind, &row.key);
         known.is_none_or(|(_, known)| may_replace && known.value != row.value)
     }
@@ -232,7 +234,7 @@ impl Catalog {
     /// Adds records of a backup. Readers that have followed the cluster of the backup have to list them
     /// again.
     pub(super) fn add_restored_records(&mut self, new: Vec<RecordRow>, versions_through: u64) {
-        if self.level() < RECORDS_LEVEL {
+        if !Feature::Records.is_in(self.level()) {
             return;
         }
         self.forget_record_deletions(versions_through);

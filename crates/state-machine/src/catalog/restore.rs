@@ -4,13 +4,12 @@
 //! Gateways and nodes create internal queues at any moment. Those do not block a restore: if the backup has a
 //! queue of the same name, it replaces the internal one.
 
+use phalanx_levels::Feature;
+
 use super::annotations::with_own_memory;
 use super::rows::RestoreRange;
 use super::{Catalog, QueueEntry, QueueState};
 use crate::command::{Annotations, BeginRestore, NameRestored, PutPolicy};
-use crate::feature_level::{
-    ANNOTATIONS_LEVEL, GATEWAY_OPTIONS_LEVEL, MIGRATION_LEVEL, REPLACING_RESTORE_LEVEL, RESTORED_RULES_LEVEL,
-};
 use crate::ids::QueueUid;
 use crate::limits::{GATEWAY_PREFIX, OUTBOX_PREFIX};
 use crate::reply::{Rejection, Reply};
@@ -39,7 +38,7 @@ impl Catalog {
         if self.cluster.is_none() {
             return Err(Rejection::Invalid("the cluster is being founded".into()));
         }
-        let may_replace = self.level() >= REPLACING_RESTORE_LEVEL;
+        let may_replace = Feature::ReplacingRestore.is_in(self.level());
         let count = self.queues().filter(|entry| !(may_replace && entry.is_internal())).count();
         if count > 0 {
             return Err(Rejection::Invalid(format!(
@@ -92,7 +91,7 @@ impl Catalog {
         let new = command.entries.iter().filter(|entry| !self.queues.contains_key(&entry.uid));
         let new: Vec<QueueEntry> = new.map(|entry| self.without_newer_fields(entry)).collect();
         self.check_queue_count(new.len())?;
-        let (policies, access) = if self.level() >= RESTORED_RULES_LEVEL {
+        let (policies, access) = if Feature::RestoredRules.is_in(self.level()) {
             let policies = self.new_policies(&command.policies).map_err(Rejection::Invalid)?;
             (policies, self.new_access(&command.access).map_err(Rejection::Invalid)?)
         } else {
@@ -116,7 +115,7 @@ impl Catalog {
         }
         let new_records = self.new_records(command)?;
         access.into_iter().for_each(|access| self.add_restored_access(access));
-        if self.level() >= RESTORED_RULES_LEVEL {
+        if Feature::RestoredRules.is_in(self.level()) {
             command.access.iter().for_each(|access| self.adopt_restored_keys(access));
         }
         for policy in policies {
@@ -162,7 +161,7 @@ impl Catalog {
     /// Whether a queue gives up its name for one of a backup. Subscriptions and owned queues refer to that
     /// name, and so does a migration.
     fn is_replaceable(&self, known: &QueueEntry) -> bool {
-        self.level() >= REPLACING_RESTORE_LEVEL
+        Feature::ReplacingRestore.is_in(self.level())
             && known.is_internal()
             && self.subscriptions(known).next().is_none()
             && self.owned_by(known).next().is_none()
@@ -173,20 +172,20 @@ impl Catalog {
     /// A row of a backup, without the fields that some node of this cluster may not know.
     fn without_newer_fields(&self, entry: &QueueEntry) -> QueueEntry {
         let mut entry = entry.clone();
-        if self.level() < MIGRATION_LEVEL {
+        if !Feature::Migration.is_in(self.level()) {
             entry.colocated_with = 0;
         }
-        if self.level() < ANNOTATIONS_LEVEL {
+        if !Feature::Annotations.is_in(self.level()) {
             entry.annotations = Annotations::new();
             entry.updated_ms = 0;
         }
-        if self.level() < GATEWAY_OPTIONS_LEVEL {
+        if !Feature::GatewayOptions.is_in(self.level()) {
             entry.owner.clear();
         }
-        if self.level() < crate::feature_level::FINISHED_TRANSFERS_LEVEL {
+        if !Feature::FinishedTransfers.is_in(self.level()) {
             entry.draining = 0;
         }
-        entry.is_balanced &= self.level() >= crate::feature_level::LIVE_MOVES_LEVEL;
+        entry.is_balanced &= Feature::LiveMoves.is_in(self.level());
         entry.annotations = with_own_memory(&entry.annotations);
         entry
     }

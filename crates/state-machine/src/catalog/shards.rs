@@ -3,9 +3,10 @@
 //! Invariants: shards are numbered without gaps; the founders (first members) of a shard are named once, by
 //! replica ids, which a new disk never inherits; no queue is on a shard that is not open.
 
+use phalanx_levels::Feature;
+
 use super::{Catalog, GROUPS_MAX, REPLICAS_MAX, invalid};
 use crate::command::{AddShards, Founder, GroupRow, NewShard, NodeState, OpenShard, ReplicaRow};
-use crate::feature_level::ADDED_SHARDS_LEVEL;
 use crate::ids::{CATALOG, NodeId, RaftGroupId};
 use crate::reply::{Rejection, Reply};
 
@@ -24,7 +25,7 @@ impl Catalog {
 
     /// Adds all the shards that do not exist yet, or none.
     pub(super) fn add_shards(&mut self, command: &AddShards) -> Result<Reply, Rejection> {
-        if self.level() < ADDED_SHARDS_LEVEL {
+        if !Feature::AddedShards.is_in(self.level()) {
             return Err(Rejection::Unsupported);
         }
         let last = self.last_shard();

@@ -6,9 +6,10 @@
 
 use std::collections::BTreeSet;
 
+use phalanx_levels::Feature;
+
 use super::{Catalog, QueueEntry, QueueState, invalid};
 use crate::command::{CreateQueue, QueueKind};
-use crate::feature_level::STANDALONE_LEVEL;
 use crate::ids::QueueUid;
 use crate::reply::{Rejection, Reply};
 
@@ -92,7 +93,7 @@ impl Catalog {
     pub(super) fn creates_standalone(&self, command: &CreateQueue) -> bool {
         command.kind() == QueueKind::Subscription
             && is_standalone_name(&command.name)
-            && self.level() >= STANDALONE_LEVEL
+            && Feature::Standalone.is_in(self.level())
     }
 
     /// Whether a standalone subscription needs the log of this topic.

@@ -2,9 +2,10 @@
 
 use std::ops::Bound;
 
+use phalanx_levels::Feature;
+
 use super::{Catalog, QueueEntry};
 use crate::command::{CreateQueue, QueueKind, Source, TopicPosition, TopicPositionKind};
-use crate::feature_level::STANDALONE_LEVEL;
 use crate::limits::SUBSCRIPTIONS_MAX;
 use crate::reply::Rejection;
 
@@ -66,7 +67,7 @@ impl Catalog {
             return Ok(());
         };
         let origin = self.queue(backlog.subscription).and_then(|origin| origin.source.as_ref());
-        let why = if self.level() < STANDALONE_LEVEL {
+        let why = if !Feature::Standalone.is_in(self.level()) {
             "a position of an unknown kind"
         } else if command.kind() != QueueKind::Subscription || command.settings.latest_only {
             "only a subscription without latest_only can take a backlog"

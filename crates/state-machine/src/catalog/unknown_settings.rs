@@ -6,12 +6,13 @@
 
 use std::ops::RangeInclusive;
 
+use phalanx_levels::Feature;
+
 use super::policies::{SettingFields, fields_of, own_settings_of, settings_from};
 use super::settings::check_fixed;
 use super::upgrade::{SQS_FIFO_SUFFIX, SQS_TENANT_HEADER};
 use super::{Catalog, QueueEntry};
 use crate::command::{Annotations, PutPolicy, QueueKind, QueueSettings, SETTING_RULES, UpdateQueue};
-use crate::feature_level::{GATEWAY_OPTIONS_LEVEL, HOLDS_LEVEL};
 
 /// The first words of the annotations that gateways write.
 const GATEWAY_WORDS: [&str; 8] = ["amqp", "amqp10", "ibmmq", "kafka", "pubsub", "servicebus", "sns", "sqs"];
@@ -31,7 +32,7 @@ impl Catalog {
         let (mut lowest, mut highest) = levels.into_inner();
         if annotations.is_some() {
             // They were released together with the settings of this level.
-            lowest = lowest.max(highest.min(GATEWAY_OPTIONS_LEVEL));
+            lowest = lowest.max(highest.min(Feature::GatewayOptions.level()));
         }
         let is_retry = update.if_version != 0 && update.if_version != row.version;
         let changes_conditions = row
@@ -108,7 +109,8 @@ fn complete(
 fn level_of(kind: QueueKind, settings: &QueueSettings) -> u32 {
     let set = SETTING_RULES.iter().filter(|rule| (rule.value)(settings) != 0);
     // Topics got this setting later than queues.
-    let of_expiry = if kind == QueueKind::Topic && settings.expires_ms != 0 { HOLDS_LEVEL } else { 1 };
+    let of_expiry =
+        if kind == QueueKind::Topic && settings.expires_ms != 0 { Feature::Holds.level() } else { 1 };
     set.map(|rule| rule.level).fold(of_expiry, u32::max)
 }
 

@@ -1,9 +1,10 @@
 //! `UpdateQueue`: replaces a queue's settings, conditions or annotations, and increments its version.
 
+use phalanx_levels::Feature;
+
 use super::policies::ResolvedSettings;
 use super::{Catalog, QueueEntry, settings};
 use crate::command::{Annotations, QueueSettings, Source, UpdateQueue};
-use crate::feature_level::ANNOTATIONS_LEVEL;
 use crate::ids::{QueueUid, TimestampMs};
 use crate::reply::{Rejection, Reply};
 
@@ -65,7 +66,7 @@ impl Catalog {
         let mut after = QueueEntry { settings, source, own_settings: own, policies, ..entry.clone() };
         if !is_same {
             after.version += 1;
-            if self.level() >= ANNOTATIONS_LEVEL {
+            if Feature::Annotations.is_in(self.level()) {
                 after.updated_ms = now_ms;
             }
             after.annotations.clone_from(annotations);

@@ -8,10 +8,11 @@
 
 use std::collections::BTreeSet;
 
+use phalanx_levels::Feature;
+
 use super::bindings::binding_target;
 use super::{Catalog, QueueEntry};
 use crate::command::{QueueKind, QueueSettings};
-use crate::feature_level::NAMED_TARGETS_LEVEL;
 use crate::ids::QueueUid;
 use crate::limits::EXPIRES_MAX_MS;
 
@@ -26,7 +27,7 @@ impl Catalog {
     /// Upgrades the gateways' objects with uids above `uids_above`. Call this when the level first reaches
     /// theirs, and when a backup is restored.
     pub(super) fn upgrade_gateway_objects(&mut self, uids_above: QueueUid) {
-        if self.level() < NAMED_TARGETS_LEVEL {
+        if !Feature::NamedTargets.is_in(self.level()) {
             return;
         }
         self.upgrade_filters(uids_above);

@@ -272,7 +272,7 @@ pub enum SettleAction {
     /// The message is parked until a consumer asks for its sequence. The result is that of a nack.
     Defer = 6,
     /// The body cannot be read: the message is parked, and the delivery is not an attempt. Only a leader
-    /// proposes this, from [`LOST_BODIES_LEVEL`](crate::feature_level::LOST_BODIES_LEVEL) on. The result is
+    /// proposes this, from [`Feature::LostBodies`](phalanx_levels::Feature::LostBodies) on. The result is
     /// that of a nack.
     ParkDamaged = 7,
 }

@@ -1,5 +1,5 @@
 //! The ordering options of consumers (`GroupMode`) and of acks (`AckOrder`). Both are ignored below
-//! [`GROUP_MODES_LEVEL`](crate::feature_level::GROUP_MODES_LEVEL).
+//! [`Feature::GroupModes`](phalanx_levels::Feature::GroupModes).
 
 /// How ordering groups bind a consumer. Stored, with the numbers of the API.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, prost::Enumeration)]

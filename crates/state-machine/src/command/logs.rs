@@ -1,5 +1,5 @@
 //! Commands that use a topic as a Kafka-style log of records with offsets. They need
-//! [`OFFSETS_LEVEL`](crate::feature_level::OFFSETS_LEVEL).
+//! [`Feature::Offsets`](phalanx_levels::Feature::Offsets).
 
 use bytes::Bytes;
 
@@ -45,7 +45,7 @@ pub struct AppendBatch {
     #[prost(bool, tag = "7")]
     pub resumes_producer: bool,
     /// The topic's limits of length, bytes and bodies do not reject it. From
-    /// [`IGNORED_LIMITS_LEVEL`](crate::feature_level::IGNORED_LIMITS_LEVEL) on.
+    /// [`Feature::IgnoredLimits`](phalanx_levels::Feature::IgnoredLimits) on.
     #[prost(bool, tag = "8")]
     pub ignores_limits: bool,
     /// The number of the producer's transaction that the batch belongs to; 0 = none. Numbers rise.
@@ -60,7 +60,7 @@ pub struct AppendBatch {
 }
 
 impl AppendBatch {
-    /// Whether it needs [`LOG_TRANSACTIONS_LEVEL`](crate::feature_level::LOG_TRANSACTIONS_LEVEL).
+    /// Whether it needs [`Feature::LogTransactions`](phalanx_levels::Feature::LogTransactions).
     #[must_use]
     pub fn needs_transactions_level(&self) -> bool {
         self.transaction != 0
@@ -91,7 +91,7 @@ pub struct MessageRecords {
     #[prost(uint64, optional, tag = "2")]
     pub time_ms: Option<TimestampMs>,
     /// The message is no tombstone, even if its body is empty. From
-    /// [`KEY_RETENTION_LEVEL`](crate::feature_level::KEY_RETENTION_LEVEL) on.
+    /// [`Feature::KeyRetention`](phalanx_levels::Feature::KeyRetention) on.
     #[prost(bool, tag = "3")]
     pub keeps_key: bool,
     /// The message is a tombstone, even if it has a body.

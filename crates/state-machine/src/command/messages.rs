@@ -24,7 +24,7 @@ pub struct DeleteMessages {
 }
 
 /// See [`CommandKind::MoveMessages`]. Messages in flight stay. A subscription must have pulled them, and
-/// below [`SUBSCRIPTION_MOVES_LEVEL`](crate::feature_level::SUBSCRIPTION_MOVES_LEVEL) parked them.
+/// below [`Feature::SubscriptionMoves`](phalanx_levels::Feature::SubscriptionMoves) parked them.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct MoveMessages {
     /// The queue.
@@ -143,7 +143,7 @@ pub struct Transaction {
     #[prost(message, repeated, tag = "6")]
     pub sends: Vec<Send>,
     /// Messages that are removed without a delivery; at most one item for each queue. All of them must be
-    /// there and not in flight. From [`TAKE_LEVEL`](crate::feature_level::TAKE_LEVEL) on.
+    /// there and not in flight. From [`Feature::Take`](phalanx_levels::Feature::Take) on.
     #[prost(message, repeated, tag = "7")]
     pub takes: Vec<DeleteMessages>,
     /// New states of held groups. All the holds must be live.
@@ -153,7 +153,7 @@ pub struct Transaction {
     #[prost(message, repeated, tag = "9")]
     pub cancels: Vec<DeleteMessages>,
     /// Messages that earlier entries have put into an outbox queue, and that now leave it as sent ones. All
-    /// must be ready. From [`LARGE_TRANSACTIONS_LEVEL`](crate::feature_level::LARGE_TRANSACTIONS_LEVEL) on.
+    /// must be ready. From [`Feature::LargeTransactions`](phalanx_levels::Feature::LargeTransactions) on.
     #[prost(message, repeated, tag = "20")]
     pub staged: Vec<MoveMessages>,
 }

@@ -6,6 +6,8 @@
 #[cfg(test)]
 mod tests;
 
+use phalanx_levels::Feature;
+
 use super::QueueKind;
 use crate::digest;
 use crate::ids::QueueUid;
@@ -271,6 +273,10 @@ pub struct SettingRule {
 
 /// The rule of every setting. A new one goes to the end, where it enters the digest of its queue.
 pub const SETTING_RULES: &[SettingRule] = {
+    use Feature::{
+        DeliverySettings, Ends, Forwarding, GatewayOptions, Holds, KeyRetention, NamedTargets, Parts,
+        Standalone, ZeroReadyLimits,
+    };
     use QueueKind::{Queue, Subscription, Topic};
     use SettingScope::{Consumers, Only, Senders};
     &[
@@ -296,40 +302,42 @@ pub const SETTING_RULES: &[SettingRule] = {
         rule("backoff.delay_ms", Consumers, |s| s.backoff.unwrap_or_default().delay_ms).at_most(LEASE_MAX_MS),
         rule("max_deliveries", Consumers, |s| s.max_deliveries.into()),
         rule("exhausted_block", Consumers, |s| s.exhausted_block.into()),
-        rule("count_all_deliveries", Consumers, |s| s.count_all_deliveries.into()).since_level(5),
+        rule("count_all_deliveries", Consumers, |s| s.count_all_deliveries.into()).since(GatewayOptions),
         rule("dead_letter", Consumers, |s| text_value(&s.dead_letter)),
-        rule("dead_letter_on", Consumers, |s| s.dead_letter_on.into()).since_level(5),
+        rule("dead_letter_on", Consumers, |s| s.dead_letter_on.into()).since(GatewayOptions),
         rule("overflow", Only(Queue), |s| s.overflow() as u64),
         rule("single_active", Consumers, |s| s.single_active.into()),
         rule("fair_by", Only(Queue), |s| text_value(&s.fair_by)),
-        rule("ready_max", Only(Queue), |s| s.ready_max).at_most(LENGTH_MAX).since_level(9),
-        rule("ready_bytes_max", Only(Queue), |s| s.ready_bytes_max).at_most(BYTES_MAX).since_level(9),
-        rule("ready_max_zero", Only(Queue), |s| s.ready_max_zero.into()).since_level(10),
-        rule("ready_bytes_max_zero", Only(Queue), |s| s.ready_bytes_max_zero.into()).since_level(10),
-        rule("evicts_only_ready", Only(Queue), |s| s.evicts_only_ready.into()).since_level(10),
-        rule("tombstone_ms", Only(Topic), |s| s.tombstone_ms).since_level(9),
-        rule("key_ttl_ms", Only(Topic), |s| s.key_ttl_ms).since_level(9),
-        rule("compacted_bytes", Only(Topic), |s| s.compacted_bytes).since_level(9),
-        rule("ttl_retroactive", Consumers, |s| s.ttl_retroactive.into()).since_level(9),
-        rule("batch_by_group", Only(Queue), |s| s.batch_by_group.into()).since_level(9),
-        rule("priority_burst", Only(Queue), |s| s.priority_burst).since_level(9),
-        rule("shared_receives", Only(Queue), |s| s.shared_receives.into()).since_level(9),
-        rule("ignore_groups", Consumers, |s| s.ignore_groups.into()).fixed().since_level(9),
-        rule("backoff_on_expiry", Consumers, |s| s.backoff_on_expiry.into()).since_level(9),
-        rule("topic_deleted", Only(Topic), |s| s.topic_deleted.into()).since_level(9),
-        rule("dead_letter_deleted", Consumers, |s| s.dead_letter_deleted.into()).since_level(9),
-        rule("keep_scheduled", Only(Topic), |s| s.keep_scheduled.into()).fixed().since_level(9),
-        rule("forward_to", Consumers, |s| text_value(&s.forward_to)).since_level(9),
-        rule("forward_to_uid", Consumers, |s| s.forward_to_uid).since_level(9),
-        rule("expires_counts_sends", Senders, |s| s.expires_counts_sends.into()).since_level(9),
-        rule("requires_group", Consumers, |s| s.requires_group.into()).since_level(9),
-        rule("forward_dedup_by", Senders, |s| text_value(&s.forward_dedup_by)).since_level(9),
-        rule("message_ttl_ms", Only(Topic), |s| s.message_ttl_ms).since_level(9),
-        rule("parts", Only(Queue), |s| s.parts.into()).at_most(PARTS_MAX as u64).fixed().since_level(9),
-        rule("delay_retroactive", Only(Queue), |s| s.delay_retroactive.into()).since_level(10),
-        rule("targets_by_name", Consumers, |s| s.targets_by_name.into()).since_level(10),
-        rule("forward_paused", Consumers, |s| s.forward_paused.into()).since_level(10),
-        rule("refuses_forwarded", Senders, |s| s.refuses_forwarded.into()).since_level(10),
+        rule("ready_max", Only(Queue), |s| s.ready_max).at_most(LENGTH_MAX).since(DeliverySettings),
+        rule("ready_bytes_max", Only(Queue), |s| s.ready_bytes_max)
+            .at_most(BYTES_MAX)
+            .since(DeliverySettings),
+        rule("ready_max_zero", Only(Queue), |s| s.ready_max_zero.into()).since(ZeroReadyLimits),
+        rule("ready_bytes_max_zero", Only(Queue), |s| s.ready_bytes_max_zero.into()).since(ZeroReadyLimits),
+        rule("evicts_only_ready", Only(Queue), |s| s.evicts_only_ready.into()).since(ZeroReadyLimits),
+        rule("tombstone_ms", Only(Topic), |s| s.tombstone_ms).since(KeyRetention),
+        rule("key_ttl_ms", Only(Topic), |s| s.key_ttl_ms).since(KeyRetention),
+        rule("compacted_bytes", Only(Topic), |s| s.compacted_bytes).since(KeyRetention),
+        rule("ttl_retroactive", Consumers, |s| s.ttl_retroactive.into()).since(DeliverySettings),
+        rule("batch_by_group", Only(Queue), |s| s.batch_by_group.into()).since(DeliverySettings),
+        rule("priority_burst", Only(Queue), |s| s.priority_burst).since(DeliverySettings),
+        rule("shared_receives", Only(Queue), |s| s.shared_receives.into()).since(DeliverySettings),
+        rule("ignore_groups", Consumers, |s| s.ignore_groups.into()).fixed().since(DeliverySettings),
+        rule("backoff_on_expiry", Consumers, |s| s.backoff_on_expiry.into()).since(DeliverySettings),
+        rule("topic_deleted", Only(Topic), |s| s.topic_deleted.into()).since(Standalone),
+        rule("dead_letter_deleted", Consumers, |s| s.dead_letter_deleted.into()).since(Standalone),
+        rule("keep_scheduled", Only(Topic), |s| s.keep_scheduled.into()).fixed().since(Holds),
+        rule("forward_to", Consumers, |s| text_value(&s.forward_to)).since(Forwarding),
+        rule("forward_to_uid", Consumers, |s| s.forward_to_uid).since(Forwarding),
+        rule("expires_counts_sends", Senders, |s| s.expires_counts_sends.into()).since(Holds),
+        rule("requires_group", Consumers, |s| s.requires_group.into()).since(Holds),
+        rule("forward_dedup_by", Senders, |s| text_value(&s.forward_dedup_by)).since(Forwarding),
+        rule("message_ttl_ms", Only(Topic), |s| s.message_ttl_ms).since(Holds),
+        rule("parts", Only(Queue), |s| s.parts.into()).at_most(PARTS_MAX as u64).fixed().since(Parts),
+        rule("delay_retroactive", Only(Queue), |s| s.delay_retroactive.into()).since(Ends),
+        rule("targets_by_name", Consumers, |s| s.targets_by_name.into()).since(NamedTargets),
+        rule("forward_paused", Consumers, |s| s.forward_paused.into()).since(NamedTargets),
+        rule("refuses_forwarded", Senders, |s| s.refuses_forwarded.into()).since(NamedTargets),
     ]
 };
 
@@ -497,8 +505,8 @@ impl SettingRule {
         Self { max, ..self }
     }
 
-    const fn since_level(self, level: u32) -> Self {
-        Self { level, ..self }
+    const fn since(self, feature: Feature) -> Self {
+        Self { level: feature.level(), ..self }
     }
 
     const fn fixed(self) -> Self {

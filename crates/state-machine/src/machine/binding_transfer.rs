@@ -10,10 +10,11 @@
 
 use std::collections::VecDeque;
 
+use phalanx_levels::Feature;
+
 use super::{Machine, invalid, mark_touched, queue_gone, queue_mut};
 use crate::command::{Inbox, Transfer, TransferMessage};
 use crate::effects::Effects;
-use crate::feature_level::SUBSCRIPTION_MOVES_LEVEL;
 use crate::ids::{QueueUid, Sequence};
 use crate::limits::{SEND_BYTES_MAX, SEND_MESSAGES_MAX, TRANSFERS_PER_COMMAND_MAX};
 use crate::queue::{ApplyContext, check_transfer, into_resident_transfer};
@@ -104,7 +105,7 @@ impl Machine {
         if from_queue {
             if let Some(topic) = queue.topic_uid()
                 && queue.binding_target().is_none()
-                && self.level >= SUBSCRIPTION_MOVES_LEVEL
+                && Feature::SubscriptionMoves.is_in(self.level)
             {
                 return self.transfer_to_subscription(topic, transfer, cascade, effects);
             }

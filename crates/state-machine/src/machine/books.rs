@@ -2,13 +2,13 @@
 //! (acknowledged, expired, purged and so on).
 
 use bytes::Bytes;
+use phalanx_levels::Feature;
 use prost::Message as _;
 
 use super::deleted_books::is_outdated;
 use super::{Machine, mark_touched, queue_mut};
 use crate::books::{QueueBooks, SUCCESSOR_PREFIX};
 use crate::command::{PutQueue, TopicPosition, TopicPositionKind};
-use crate::feature_level::BOOKS_LEVEL;
 use crate::ids::{QueueUid, TimestampMs};
 use crate::rows;
 
@@ -90,7 +90,7 @@ impl Machine {
     /// If this new subscription takes over the backlog of another one, tells that one's books, so that its
     /// deletion counts the backlog as moved and not as lost.
     pub(super) fn record_successor(&mut self, put: &PutQueue) {
-        if self.level >= BOOKS_LEVEL
+        if Feature::Books.is_in(self.level)
             && put.name.starts_with(SUCCESSOR_PREFIX)
             && let Some(TopicPosition { kind: Some(TopicPositionKind::Backlog(backlog)) }) = put.start
             && let Some(origin) = self.queues.get_mut(&backlog.subscription)

@@ -1,10 +1,11 @@
 //! Dispatches a shard's commands, each to the queue that it names or to the part of the machine that handles
 //! it.
 
+use phalanx_levels::Feature;
+
 use super::{Machine, invalid, mark_touched, queue_gone, queue_migration};
 use crate::command::{CommandKind, Hold, Purge, QueueKind, Receive, Seek, Send, TopicPositionKind};
 use crate::effects::Effects;
-use crate::feature_level::{ENDS_LEVEL, FINISHED_TRANSFERS_LEVEL, HOLDS_LEVEL, STANDALONE_LEVEL};
 use crate::ids::QueueUid;
 use crate::queue::{ApplyContext, Queue};
 use crate::reply::{Rejection, Reply};
@@ -24,7 +25,7 @@ impl Machine {
         if !(self.migrations.is_empty() && self.restoring.is_none()) && self.concerns_moved_queue(kind) {
             return queue_migration::queue_moved();
         }
-        if self.level < HOLDS_LEVEL && kind.needs_holds_level() {
+        if !Feature::Holds.is_in(self.level) && kind.needs_holds_level() {
             return Reply::Rejected(Rejection::Unsupported);
         }
         match kind {
@@ -194,7 +195,7 @@ impl Machine {
         };
         let topic = queue.topic_uid().and_then(|topic| self.topics.get_mut(&topic)).map(Box::as_mut);
         let context = ApplyContext::new(now, effects, topic);
-        let renews = receive.renew_on_repeat && now.level >= ENDS_LEVEL;
+        let renews = receive.renew_on_repeat && Feature::Ends.is_in(now.level);
         match queue.reply_without_lease(&context, receive) {
             Some(Reply::Received { mut deliveries, repeated }) if renews && !deliveries.is_empty() => self
                 .with_queue(receive.uid, effects, |queue, context| {
@@ -233,14 +234,14 @@ impl Machine {
     }
 
     fn seek(&mut self, seek: &Seek, effects: &mut Effects) -> Reply {
-        if self.level >= FINISHED_TRANSFERS_LEVEL && !self.dead_letter_departures(seek.uid).is_empty() {
+        if Feature::FinishedTransfers.is_in(self.level) && !self.dead_letter_departures(seek.uid).is_empty() {
             return Reply::Rejected(Rejection::QueueFull("dead letters are leaving the subscription".into()));
         }
         // A backlog is copied first, because the other subscription cannot be borrowed while this one is
         // changed.
         let mut copy = None;
         if let Some(TopicPositionKind::Backlog(backlog)) = seek.position.kind
-            && self.level >= STANDALONE_LEVEL
+            && Feature::Standalone.is_in(self.level)
             && let Some(queue) = self.queues.get(&seek.uid)
             && let Some(topic) = self.topic_of(queue)
         {

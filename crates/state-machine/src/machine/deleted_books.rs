@@ -6,12 +6,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use phalanx_levels::Feature;
 use prost::Message as _;
 
 use super::{LoadError, Machine, RowChange, queue_mut};
 use crate::books::{DELETED_BOOKS_KEPT_MS, DELETED_BOOKS_MAX, DELETED_SUM_NAME, QueueBooks};
 use crate::command::RestoredRow;
-use crate::feature_level::BOOKS_LEVEL;
 use crate::ids::{QueueUid, TimestampMs};
 use crate::invariants::ensure;
 use crate::{digest, rows};
@@ -95,7 +95,8 @@ impl Machine {
     /// Saves the books of a queue that is about to be dropped, unless it never accepted a message.
     pub(super) fn keep_last_books(&mut self, uid: QueueUid) {
         let now = self.apply_time();
-        let queue = queue_mut(&mut self.queues, &mut self.topics, uid).filter(|_| now.level >= BOOKS_LEVEL);
+        let queue =
+            queue_mut(&mut self.queues, &mut self.topics, uid).filter(|_| Feature::Books.is_in(now.level));
         if let Some(books) = queue.map(|queue| queue.close_books(now)).filter(|books| books.accepted > 0) {
             self.keep_deleted(books);
         }

@@ -2,10 +2,11 @@
 //!
 //! A topic drains with all its subscriptions and bindings if one of them does, and is dropped after them.
 
+use phalanx_levels::Feature;
+
 use super::{Machine, TransferRoute, mark_touched};
 use crate::command::DropQueue;
 use crate::effects::Effects;
-use crate::feature_level::FINISHED_TRANSFERS_LEVEL;
 use crate::ids::{QueueUid, TimestampMs};
 use crate::queue::{ApplyContext, Queue};
 
@@ -61,7 +62,7 @@ impl Machine {
 
     /// Makes a queue drain instead of being dropped, if it must. Returns whether it stays.
     pub(super) fn drain_before_drop(&mut self, command: DropQueue, effects: &mut Effects) -> bool {
-        if self.level < FINISHED_TRANSFERS_LEVEL || command.inboxes_digest.is_none() {
+        if !Feature::FinishedTransfers.is_in(self.level) || command.inboxes_digest.is_none() {
             return false;
         }
         let all = self.with_subscriptions(command.uid);

@@ -2,9 +2,10 @@
 //!
 //! The times come from the leader, because they depend on the nodes' configuration and memory.
 
+use phalanx_levels::Feature;
+
 use super::{Machine, journal, mark_touched, queue_mut};
 use crate::command::{Forget, JournalChange, JournalForget};
-use crate::feature_level::FORGETTING_LEVEL;
 use crate::ids::{QueueUid, TimestampMs};
 use crate::limits::{DUE_PER_ENTRY_MAX, FORGET_PER_ENTRY_MAX, TOMBSTONE_KEPT_MIN_MS};
 use crate::reply::{Rejection, Reply};
@@ -26,7 +27,7 @@ impl Machine {
     }
 
     pub(super) fn forget_past(&mut self, command: Forget) -> Reply {
-        if self.level < FORGETTING_LEVEL {
+        if !Feature::Forgetting.is_in(self.level) {
             return Reply::Rejected(Rejection::Unsupported);
         }
         let mut budget = FORGET_PER_ENTRY_MAX;

@@ -1,11 +1,12 @@
 //! Topics as Kafka-style logs of records with offsets: the commands `Append` and `TrimTopic`, and the view
 //! for reading.
 
+use phalanx_levels::Feature;
+
 use super::binding_transfer::Cascade;
 use super::{Isolation, LogView, Machine, invalid, mark_touched, queue_gone};
 use crate::command::{Append, AppendBatch, TrimTopic};
 use crate::effects::Effects;
-use crate::feature_level::{BOOKS_LEVEL, LOG_TRANSACTIONS_LEVEL, OFFSETS_LEVEL};
 use crate::ids::QueueUid;
 use crate::limits::{
     APPEND_BATCHES_MAX, APPEND_CONDITIONS_MAX, FANOUT_MAX, SEND_BYTES_MAX, SEND_MESSAGES_MAX,
@@ -28,7 +29,7 @@ impl Machine {
             return invalid("more batches, messages, bytes or conditions than one append may have");
         }
         let needs_level = append.batches.iter().any(AppendBatch::needs_transactions_level);
-        if needs_level && self.level < LOG_TRANSACTIONS_LEVEL {
+        if needs_level && !Feature::LogTransactions.is_in(self.level) {
             return Reply::Rejected(Rejection::Unsupported);
         }
         // Another producer has sent only the first part of a batch, and the rest must get the next offsets.
@@ -81,7 +82,7 @@ impl Machine {
         let now = self.apply_time();
         let Some(topic) = self.topics.get_mut(&trim.uid) else { return queue_gone() };
         mark_touched(&mut self.touched, topic);
-        let reports = trim.unread_end != 0 && now.level >= BOOKS_LEVEL;
+        let reports = trim.unread_end != 0 && Feature::Books.is_in(now.level);
         // A command that only reports unread records also succeeds on a topic that cannot be trimmed.
         let bounds = if reports && trim.before == 0 {
             Ok(topic.log_bounds())
@@ -97,7 +98,7 @@ impl Machine {
     /// The rejection for a log command, if any. Below the feature level it is `Unsupported`, which is also
     /// the reply of older replicas that do not know the command.
     fn reject_log_command(&self, uid: QueueUid) -> Option<Reply> {
-        if self.level < OFFSETS_LEVEL {
+        if !Feature::Offsets.is_in(self.level) {
             return Some(Reply::Rejected(Rejection::Unsupported));
         }
         if self.queues.contains_key(&uid) {

@@ -6,10 +6,10 @@
 use std::collections::BTreeMap;
 
 use bytes::{Buf, Bytes};
+use phalanx_levels::Feature;
 use prost::Message as _;
 
 use super::{BodyCheck, LoadError, Machine, RowChange};
-use crate::feature_level::LOST_BODIES_LEVEL;
 use crate::ids::{QueueUid, Sequence};
 use crate::queue::Queue;
 use crate::reply::Payload;
@@ -138,13 +138,13 @@ impl Machine {
     }
 
     /// Like [`Self::rewrite_page`], but missing payloads are marked as lost, and their messages stay. Below
-    /// [`LOST_BODIES_LEVEL`] no payload may be missing.
+    /// [`Feature::LostBodies`] no payload may be missing.
     pub fn rewrite_page_with_losses(
         &mut self,
         page: &StoredPage,
         payloads: BTreeMap<Sequence, Bytes>,
     ) -> bool {
-        self.queue_rewrite(page, payloads, self.level >= LOST_BODIES_LEVEL)
+        self.queue_rewrite(page, payloads, Feature::LostBodies.is_in(self.level))
     }
 
     fn queue_rewrite(

@@ -5,13 +5,13 @@
 //! from a position on. Otherwise it has a *match bit* for each message that waits for it.
 
 use phalanx_canary::Canary;
+use phalanx_levels::Feature;
 
 use super::binding_transfer::Cascade;
 use super::queues::kind_of;
 use super::{Machine, invalid, mark_touched, queue_gone};
 use crate::command::{PutQueue, Send, Source, TopicPosition, TopicPositionKind};
 use crate::effects::Effects;
-use crate::feature_level::NAMED_TARGETS_LEVEL;
 use crate::ids::QueueUid;
 use crate::limits::{SNS_TOPIC_SUFFIX, TOPIC_TREE_NAME};
 use crate::queue::{ApplyContext, Queue, Routes, parse_conditions};
@@ -146,7 +146,7 @@ impl Machine {
         if let Some(subscription) = self.queues.get_mut(&put.uid) {
             let target = (source.target != 0).then_some(source.target);
             let topic_name = topic.full_name().1;
-            let follows_name = self.level >= NAMED_TARGETS_LEVEL
+            let follows_name = Feature::NamedTargets.is_in(self.level)
                 && (topic_name == TOPIC_TREE_NAME || topic_name.ends_with(SNS_TOPIC_SUFFIX));
             let is_target_allowed = follows_name || subscription.binding_target() == target;
             if subscription.topic_uid() != Some(source.topic) || !is_target_allowed {

@@ -3,6 +3,7 @@
 use std::ops::{Bound, Range};
 
 use bytes::Bytes;
+use phalanx_levels::Feature;
 
 use super::{
     DelayedPage, GroupInfo, GroupKeyPage, GroupPage, Holder, Machine, MachineKind, MessagePage, OutboxPage,
@@ -11,7 +12,6 @@ use super::{
 use crate::catalog::Catalog;
 use crate::command::{QueueKind, QueueSettings, Receive, Send, Transfer};
 use crate::digest;
-use crate::feature_level::FINISHED_TRANSFERS_LEVEL;
 use crate::ids::{Id128, QueueUid, Sequence, TimestampMs, Token};
 use crate::memory_share::IdMemory;
 use crate::queue::Queue;
@@ -218,7 +218,7 @@ impl Machine {
     /// The expired queues that can be deleted. One with dead letters for a gateway stays until they have
     /// arrived. Below the feature level at which a queue drains, so does one with any message on its way out.
     fn deletable(&self) -> impl Iterator<Item = &Queue> {
-        let can_drain = self.level >= FINISHED_TRANSFERS_LEVEL;
+        let can_drain = Feature::FinishedTransfers.is_in(self.level);
         let expired = self.expired.iter().filter_map(|uid| self.queue(*uid));
         expired.filter(move |queue| {
             !queue.has_dead_letters_for_gateway() && (can_drain || queue.departure_count() == 0)

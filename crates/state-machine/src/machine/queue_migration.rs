@@ -11,12 +11,13 @@
 //!
 //! Invariants: nothing changes a closed queue; at most one shard serves a queue.
 
+use phalanx_levels::Feature;
+
 use super::restore::catalog_command_uid;
 use super::{Machine, RowChange, invalid, mark_touched};
 use crate::command::{CommandKind, HandOver, HandOverStep};
 use crate::digest;
 use crate::effects::Effects;
-use crate::feature_level::LIVE_MOVES_LEVEL;
 use crate::ids::QueueUid;
 use crate::limits::TOMBSTONES_MAX;
 use crate::machine::LoadError;
@@ -130,7 +131,7 @@ impl Machine {
             | (Ok(HandOverStep::Forget), Some(Phase::MovedAway)) => Reply::Done,
             (Ok(HandOverStep::Open), None) => self.open(migration_id, effects),
             (Ok(HandOverStep::Close), None) => self.close(command, effects),
-            (Ok(HandOverStep::Copy), None | Some(Phase::Copying)) if self.level >= LIVE_MOVES_LEVEL => {
+            (Ok(HandOverStep::Copy), None | Some(Phase::Copying)) if Feature::LiveMoves.is_in(self.level) => {
                 self.begin_copy(command)
             }
             (Ok(HandOverStep::Close), Some(Phase::Copying)) => {

@@ -4,11 +4,11 @@
 //! ignored, and a *tombstone* keeps a dropped queue from being created again.
 
 use phalanx_canary::Canary;
+use phalanx_levels::Feature;
 
 use super::{Machine, RowChange, invalid, mark_touched, queue_gone};
 use crate::command::{PutQueue, QueueKind};
 use crate::effects::Effects;
-use crate::feature_level::KEY_RETENTION_LEVEL;
 use crate::ids::QueueUid;
 use crate::limits;
 use crate::queue::{Counts, Queue};
@@ -56,7 +56,7 @@ impl Machine {
             mark_touched(&mut self.touched, queue);
             // This shard may have missed the version that turned compaction on, or may not know the new
             // feature level yet.
-            let may_compact = self.level >= KEY_RETENTION_LEVEL || put.settings.may_begin_compaction();
+            let may_compact = Feature::KeyRetention.is_in(self.level) || put.settings.may_begin_compaction();
             if may_compact && put.settings.compact && put.version > queue.version() {
                 queue.begin_compaction();
             }

@@ -6,12 +6,13 @@
 
 use std::ops::Bound;
 
+use phalanx_levels::Feature;
+
 use super::queues::members;
 use super::{Machine, invalid, mark_touched, queue_mut};
 use crate::command::{DropQueue, ForgetSources, Send, Transaction, Transferred};
 use crate::digest;
 use crate::effects::Effects;
-use crate::feature_level::FINISHED_TRANSFERS_LEVEL;
 use crate::ids::QueueUid;
 use crate::limits::SOURCES_MAX;
 use crate::queue::{Queue, body_bytes};
@@ -102,7 +103,7 @@ impl Machine {
     }
 
     pub(super) fn forget_sources(&mut self, command: &ForgetSources) -> Reply {
-        if self.level < FINISHED_TRANSFERS_LEVEL {
+        if !Feature::FinishedTransfers.is_in(self.level) {
             return Reply::Rejected(Rejection::Unsupported);
         }
         if command.sources.len() > SOURCES_MAX {

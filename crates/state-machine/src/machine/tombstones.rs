@@ -1,17 +1,17 @@
 //! *Tombstones*: the uids of dropped queues, so that a late command neither creates one again nor delivers
 //! its messages twice.
 //!
-//! They are removed in the order of the drops. Below [`FORGETTING_LEVEL`] a tombstone has no time, so the
+//! They are removed in the order of the drops. Below [`Feature::Forgetting`] a tombstone has no time, so the
 //! order is that of the uids, and a full shard keeps no tombstone for a queue that has lived long.
 
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use phalanx_levels::Feature;
 use prost::Message as _;
 
 use super::{LoadError, Machine, RowChange};
 use crate::digest;
-use crate::feature_level::FORGETTING_LEVEL;
 use crate::ids::{QueueUid, TimestampMs};
 use crate::invariants::ensure;
 use crate::limits::TOMBSTONES_MAX;
@@ -67,7 +67,7 @@ impl Machine {
         if self.tombstones.contains(&uid) {
             return;
         }
-        let dropped_ms = if self.level >= FORGETTING_LEVEL { self.now_ms } else { 0 };
+        let dropped_ms = if Feature::Forgetting.is_in(self.level) { self.now_ms } else { 0 };
         let value = match dropped_ms {
             0 => Bytes::from_static(TombstoneRow::WITHOUT_TIME),
             _ => TombstoneRow { dropped_ms }.encode_to_vec().into(),

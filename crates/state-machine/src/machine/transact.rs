@@ -9,14 +9,12 @@ use std::borrow::Cow;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
+use phalanx_levels::Feature;
+
 use super::binding_transfer::Cascade;
 use super::{Machine, journal, mark_touched, queue_gone, queue_mut};
 use crate::command::{JournalChange, Send, Settle, SettleAction, SettleItem, Transaction};
 use crate::effects::Effects;
-use crate::feature_level::{
-    ID_MEMORY_LEVEL, LARGE_TRANSACTIONS_LEVEL, PLANS_COUNTED_LEVEL, TAKE_LEVEL, TRANSACTION_RESULTS_LEVEL,
-    TRANSACTION_TARGETS_LEVEL,
-};
 use crate::ids::QueueUid;
 use crate::limits::{
     DELETE_MESSAGES_MAX, LARGE_TRANSACTION_PARTS_MAX, LARGE_TRANSACTION_QUEUES_MAX, SEND_BYTES_MAX,
@@ -33,8 +31,8 @@ impl Machine {
         };
         // No node proposes this below the feature level. Ignoring the takes would leave their messages in two
         // places.
-        if (!command.takes.is_empty() && self.level < TAKE_LEVEL)
-            || (!command.staged.is_empty() && self.level < LARGE_TRANSACTIONS_LEVEL)
+        if (!command.takes.is_empty() && !Feature::Take.is_in(self.level))
+            || (!command.staged.is_empty() && !Feature::LargeTransactions.is_in(self.level))
         {
             return Reply::Rejected(Rejection::Unsupported);
         }
@@ -55,7 +53,7 @@ impl Machine {
             recording_queue.remember_sent(&key, &reply, now.ms);
             journal::record_result(&mut self.journal, command.uid, &key, &reply);
         }
-        if self.level >= TRANSACTION_RESULTS_LEVEL && command.request.is_some() {
+        if Feature::TransactionResults.is_in(self.level) && command.request.is_some() {
             self.remember_in_other_queues(command, &key, &reply);
         }
         reply
@@ -72,7 +70,7 @@ impl Machine {
             journal::record(&mut self.journal, uid, || JournalChange::MakeRoom(Send { uid, ..key.clone() }));
             // The check may evict expired ids even if it then fails, so the queue must be recounted in either
             // case.
-            if now.level >= ID_MEMORY_LEVEL {
+            if Feature::IdMemory.is_in(now.level) {
                 mark_touched(&mut self.touched, queue);
             }
             if queue.check_room_for_request(key, now).is_ok() {
@@ -126,14 +124,14 @@ impl Machine {
                 queue_mut(&mut self.queues, &mut self.topics, send.uid).ok_or(Rejection::QueueGone)?;
             // Planning may evict expired ids even if the transaction is then rejected, so the queue must be
             // recounted.
-            if self.level >= PLANS_COUNTED_LEVEL {
+            if Feature::PlansCounted.is_in(self.level) {
                 mark_touched(&mut self.touched, queue);
             }
             topics += usize::from(queue.topic().is_some());
             journal::record(&mut self.journal, send.uid, || JournalChange::Plan(send.clone()));
             plans.push(queue.prepare_send(send, now)?);
         }
-        if topics > 1 && self.level < TRANSACTION_TARGETS_LEVEL {
+        if topics > 1 && !Feature::TransactionTargets.is_in(self.level) {
             return Err(Rejection::Invalid("a transaction publishes to one topic at most".into()));
         }
         Ok(plans)
@@ -218,7 +216,7 @@ impl Machine {
         };
         mark_touched(&mut self.touched, queue);
         let mut sent = queue.send_prepared(&mut ApplyContext::new(now, effects, None), send, plan);
-        if now.level >= TRANSACTION_RESULTS_LEVEL && send.outbox_target != 0 {
+        if Feature::TransactionResults.is_in(now.level) && send.outbox_target != 0 {
             // The sequence is a position in the outbox, not in the target, so it means nothing to the sender.
             sent.first = 0;
         }
@@ -272,8 +270,11 @@ fn check_transaction_limits(command: &Transaction, level: u32) -> Result<(), Rej
     let invalid = |text: String| Err(Rejection::Invalid(text));
     let distinct_count = command.takes.len() + command.settles.len() + command.sends.len();
     let count = distinct_count + command.cancels.len() + command.held_states.len() + command.staged.len();
-    let count_max =
-        if level >= LARGE_TRANSACTIONS_LEVEL { LARGE_TRANSACTION_PARTS_MAX } else { TRANSACTION_QUEUES_MAX };
+    let count_max = if Feature::LargeTransactions.is_in(level) {
+        LARGE_TRANSACTION_PARTS_MAX
+    } else {
+        TRANSACTION_QUEUES_MAX
+    };
     if count == 0 || count > count_max {
         return invalid(format!("{count} queues in a transaction: 1 to {count_max} are allowed"));
     }

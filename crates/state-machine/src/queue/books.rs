@@ -6,11 +6,12 @@
 //! Invariant: between entries, open books have accepted = here + ended. The three are counted independently,
 //! so a mismatch reveals a bug.
 
+use phalanx_levels::Feature;
+
 use super::Queue;
 use super::collections::lazy::{Lazy, shared_default};
 use crate::books::{BooksRow, EndReason, EndRow, QueueBooks};
 use crate::digest;
-use crate::feature_level::BOOKS_LEVEL;
 use crate::ids::TimestampMs;
 use crate::invariants::ensure;
 use crate::limits::COUNTER_END;
@@ -130,7 +131,7 @@ impl Queue {
         if self.books.is_open {
             return;
         }
-        if now.level < BOOKS_LEVEL {
+        if !Feature::Books.is_in(now.level) {
             self.books.counts = Lazy::default();
         } else {
             self.open_books(now.wall_ms());

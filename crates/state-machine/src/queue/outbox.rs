@@ -11,11 +11,12 @@
 //!
 //! Invariant: a message in the outbox has one number and one target, and is in no group chain.
 
+use phalanx_levels::Feature;
+
 use super::store::messages::{OutboxEntry, PendingTransfer, SlotState};
 use super::{ApplyContext, Queue};
 use crate::books::EndReason;
 use crate::command::{MoveMessages, ParkUndeliverable, QueueKind, Redrive};
-use crate::feature_level::{ORDERED_TRANSIT_LEVEL, RECEIVER_OPTIONS_LEVEL};
 use crate::ids::{QueueUid, Sequence};
 use crate::limits::{GATEWAY_PREFIX, REDRIVE_MESSAGES_MAX, SEND_MESSAGES_MAX};
 use crate::machine::{OutboxMessage, OutboxPage, TransferInfo, WantedRoom};
@@ -125,7 +126,7 @@ impl Queue {
         let first = next.peek().map_or(0, |(number, _)| *number);
         let mut bytes = 0;
         // A gateway only passes dead letters on. It finds their priorities in the payloads.
-        let is_transit = level >= ORDERED_TRANSIT_LEVEL
+        let is_transit = Feature::OrderedTransit.is_in(level)
             && target == self.settings().dead_letter_uid
             && self.has_dead_letters_for_gateway();
         let to_message = |(number, entry): (u64, &OutboxEntry)| {
@@ -152,7 +153,7 @@ impl Queue {
                 first_delivered_ms: self
                     .messages
                     .first_delivered_ms(entry.sequence)
-                    .filter(|_| level >= RECEIVER_OPTIONS_LEVEL),
+                    .filter(|_| Feature::ReceiverOptions.is_in(level)),
             };
             let message = OutboxMessage {
                 number,

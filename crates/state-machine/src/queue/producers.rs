@@ -5,8 +5,8 @@
 //! sent within [`PRODUCER_RETRY_MS`](crate::limits::PRODUCER_RETRY_MS): new producers are rejected instead.
 
 use phalanx_canary::Canary;
+use phalanx_levels::Feature;
 
-use crate::feature_level::FORGETTING_LEVEL;
 use crate::ids::TimestampMs;
 use crate::limits::{
     PRODUCER_IDLE_STEP_MS, PRODUCER_SPARE_MS, PRODUCERS_ALLOWANCE, PRODUCERS_PER_QUEUE_MAX, REQUEST_WINDOW_MS,
@@ -37,7 +37,7 @@ impl ProducerUsage {
         if self.is_at_limit(now.ms) {
             return Err(limit.to_string());
         }
-        let lacks_memory = now.level >= FORGETTING_LEVEL
+        let lacks_memory = Feature::Forgetting.is_in(now.level)
             && self.count >= PRODUCERS_ALLOWANCE
             && (1..=self.bytes).contains(&now.memory_bytes_max);
         // While the queue has a producer to spare, the leader makes room by forgetting that or an older one.

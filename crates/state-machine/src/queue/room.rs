@@ -9,7 +9,8 @@
 //!
 //! Rejection texts are stored with the results of producers, so changing one needs a feature level.
 
-use crate::feature_level::{FORGETTING_LEVEL, ID_MEMORY_LEVEL};
+use phalanx_levels::Feature;
+
 use crate::limits::KIND_MEMORY_BYTES_MAX;
 use crate::memory_share::IdMemory;
 use crate::queue::Queue;
@@ -62,7 +63,7 @@ impl MemoryQuota {
     /// Whether the nodes' memory keeps a kind of state from growing to `total_bytes`, which includes its
     /// allowance. Otherwise the allowances would multiply by the number of queues.
     pub(in crate::queue) fn memory_shortage(self, total_bytes: u64, level: u32) -> Option<Shortage> {
-        let is_short = level >= FORGETTING_LEVEL && (1..total_bytes).contains(&self.memory_bytes_max);
+        let is_short = Feature::Forgetting.is_in(level) && (1..total_bytes).contains(&self.memory_bytes_max);
         is_short.then_some(Shortage::NodeMemory)
     }
 }
@@ -106,7 +107,7 @@ impl Queue {
     /// The bytes of `bytes_max` that group states take from messages.
     #[inline]
     pub(in crate::queue) fn state_bytes_in_size(&self, level: u32) -> u64 {
-        let states = self.group_states.if_allocated().filter(|_| level >= ID_MEMORY_LEVEL);
+        let states = self.group_states.if_allocated().filter(|_| Feature::IdMemory.is_in(level));
         states.map_or(0, |states| states.excess_bytes())
     }
 }

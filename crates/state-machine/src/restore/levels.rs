@@ -2,12 +2,9 @@
 //! read them differently, and the replicas would diverge.
 
 use bytes::Bytes;
+use phalanx_levels::Feature;
 
 use super::decode;
-use crate::feature_level::{
-    ENDS_LEVEL, FAILED_PARKS_LEVEL, FILTER_OPTIONS_LEVEL, GROUP_MODES_LEVEL, HOLDS_LEVEL,
-    MESSAGE_LIMITS_LEVEL, NAMED_TARGETS_LEVEL,
-};
 use crate::limits::MessageLimits;
 use crate::machine::LoadError;
 use crate::reply::{LeaveReason, ParkReason};
@@ -18,20 +15,21 @@ use crate::rows::{
 /// Whether a row uses a feature.
 type UsesFeature = fn(Table, &Bytes) -> Result<bool, LoadError>;
 
-/// The level of each feature, and its name in an error.
-const FEATURES: &[(u32, &str, UsesFeature)] = &[
-    (GROUP_MODES_LEVEL, "group modes and ordered acks", needs_group_modes_level),
-    (ENDS_LEVEL, "fixed expiries, retroactive settings and dead letters at a receive", needs_ends_level),
-    (MESSAGE_LIMITS_LEVEL, "high priorities, large states and header changes", needs_message_limits_level),
-    (NAMED_TARGETS_LEVEL, "dead letters for want of a target", needs_named_targets_level),
-    (FILTER_OPTIONS_LEVEL, "dead letters of failed filters", needs_filter_options_level),
-    (FAILED_PARKS_LEVEL, "messages that are deferred, or parked as failed", needs_failed_parks_level),
-    (HOLDS_LEVEL, "held groups, changed headers and deferred deliveries", needs_holds_level),
+/// Each feature, and its name in an error.
+const FEATURES: &[(Feature, &str, UsesFeature)] = &[
+    (Feature::GroupModes, "group modes and ordered acks", needs_group_modes_level),
+    (Feature::Ends, "fixed expiries, retroactive settings and dead letters at a receive", needs_ends_level),
+    (Feature::MessageLimits, "high priorities, large states and header changes", needs_message_limits_level),
+    (Feature::NamedTargets, "dead letters for want of a target", needs_named_targets_level),
+    (Feature::FilterOptions, "dead letters of failed filters", needs_filter_options_level),
+    (Feature::FailedParks, "messages that are deferred, or parked as failed", needs_failed_parks_level),
+    (Feature::Holds, "held groups, changed headers and deferred deliveries", needs_holds_level),
 ];
 
 pub(super) fn check_row(level: u32, table: Table, value: &Bytes) -> Result<(), LoadError> {
-    for &(needed, name, is_used) in FEATURES {
-        if level < needed && is_used(table, value)? {
+    for &(feature, name, is_used) in FEATURES {
+        if !feature.is_in(level) && is_used(table, value)? {
+            let needed = feature.level();
             return Err(LoadError(format!(
                 "{name} need feature level {needed}: first run `phalanx cluster upgrade`"
             )));
@@ -74,7 +72,7 @@ fn needs_ends_level(table: Table, value: &Bytes) -> Result<bool, LoadError> {
 }
 
 fn needs_message_limits_level(table: Table, value: &Bytes) -> Result<bool, LoadError> {
-    let older = MessageLimits::at(MESSAGE_LIMITS_LEVEL - 1);
+    let older = MessageLimits::at(Feature::MessageLimits.level() - 1);
     Ok(match table {
         Table::Queue => {
             let row: QueueRow = decode(value, "queue row")?;

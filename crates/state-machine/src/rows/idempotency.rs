@@ -192,7 +192,7 @@ pub struct IdWindowItem {
 
 impl IdWindowItem {
     /// An item with this id, which no client can use, is a cut-off: no earlier item counts beyond its time.
-    /// Written from [`ID_MEMORY_LEVEL`](crate::feature_level::ID_MEMORY_LEVEL) on.
+    /// Written from [`Feature::IdMemory`](phalanx_levels::Feature::IdMemory) on.
     pub const CUTOFF_ID: Id128 = Id128 { hi: 0, lo: 0 };
 }
 

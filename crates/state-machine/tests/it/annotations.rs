@@ -1,11 +1,11 @@
 //! Annotations are changed together with the settings, and are nothing that a shard has to do.
 
+use phalanx_levels::LEVEL;
 use phalanx_state_machine::catalog::QueueEntry;
 use phalanx_state_machine::command::{
     Annotations, BeginRestore, CommandKind, CreateAnnotated, CreateQueue, NameRestored, QueueKind,
     QueueSettings, RaiseLevel, UpdateAnnotated, UpdateQueue,
 };
-use phalanx_state_machine::feature_level::LEVEL;
 use phalanx_state_machine::invariants;
 use phalanx_state_machine::machine::MachineKind;
 use phalanx_state_machine::reply::{Rejection, Reply};

@@ -1,6 +1,7 @@
 //! A deleted queue stays until the messages that are on their way out have arrived, and its targets forget
 //! it.
 
+use phalanx_levels::{Feature, LEVEL};
 use phalanx_state_machine::books::EndReason;
 use phalanx_state_machine::catalog::{Catalog, Draining};
 use phalanx_state_machine::command::{
@@ -8,7 +9,6 @@ use phalanx_state_machine::command::{
     MoveMessages, NewMessage, ParkUndeliverable, PutQueue, QueueKind, QueueSettings, Receive, Seek, Send,
     Source, Tick, TopicPosition, TopicPositionKind, Transfer, TransferMessage, Transferred,
 };
-use phalanx_state_machine::feature_level::{FINISHED_TRANSFERS_LEVEL, LEVEL};
 use phalanx_state_machine::limits::{FORWARD_WINDOW_MESSAGES, SOURCES_MAX, TOMBSTONES_MAX};
 use phalanx_state_machine::machine::{BooksScope, MachineKind, TransferRoute};
 use phalanx_state_machine::reply::{Effect, Rejection, Reply};
@@ -137,7 +137,7 @@ fn a_deleted_queue_keeps_only_what_is_on_its_way_out_and_serves_nobody() {
 #[test]
 fn below_the_level_a_drop_is_applied_as_older_replicas_apply_it() {
     let mut shard = Shard { driver: Driver::new(SHARD), rows: Rows::default() };
-    shard.driver.level = FINISHED_TRANSFERS_LEVEL - 1;
+    shard.driver.level = Feature::FinishedTransfers.level() - 1;
     shard.apply(CommandKind::PutQueue(PutQueue { uid: SOURCE, version: 1, ..PutQueue::default() }));
     shard.send(SOURCE, 1, None);
     shard.move_out(vec![1]);
@@ -147,7 +147,9 @@ fn below_the_level_a_drop_is_applied_as_older_replicas_apply_it() {
 
 #[test]
 fn a_seek_is_rejected_while_messages_are_leaving_the_subscription() {
-    for (level, is_rejected) in [(FINISHED_TRANSFERS_LEVEL - 1, false), (FINISHED_TRANSFERS_LEVEL, true)] {
+    for (level, is_rejected) in
+        [(Feature::FinishedTransfers.level() - 1, false), (Feature::FinishedTransfers.level(), true)]
+    {
         let mut shard = Shard { driver: Driver::new(SHARD), rows: Rows::default() };
         shard.driver.level = level;
         let topic = PutQueue { uid: TOPIC, version: 1, kind: QueueKind::Topic.into(), ..PutQueue::default() };

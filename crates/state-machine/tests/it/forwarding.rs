@@ -1,10 +1,10 @@
 //! `forward_to`, and the dead-letter queue that is named after its source. `letters.rs` has random histories.
 
+use phalanx_levels::LEVEL;
 use phalanx_state_machine::catalog::{QueueEntry, QueueState};
 use phalanx_state_machine::command::{
     CommandKind, NewMessage, ParkUndeliverable, PutQueue, QueueSettings, RaiseLevel, Send, Tick, Transferred,
 };
-use phalanx_state_machine::feature_level::LEVEL;
 use phalanx_state_machine::invariants;
 use phalanx_state_machine::limits::FORWARD_WINDOW_MESSAGES;
 use phalanx_state_machine::machine::{MachineKind, TransferRoute};

@@ -1,9 +1,9 @@
 //! What gateways and nodes have created for themselves does not keep a backup out.
 
+use phalanx_levels::LEVEL;
 use phalanx_state_machine::catalog::records::RecordRow;
 use phalanx_state_machine::catalog::{Catalog, QueueEntry, QueueState};
 use phalanx_state_machine::command::{BeginRestore, CommandKind, NameRestored, PutRecord, RaiseLevel};
-use phalanx_state_machine::feature_level::LEVEL;
 use phalanx_state_machine::machine::MachineKind;
 use phalanx_state_machine::reply::Reply;
 

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use phalanx_levels::Feature;
 use phalanx_state_machine::command::{
     Attach, CommandKind, NewMessage, Purge, PutQueue, QueueSettings, Receive, Send, Settle, SettleAction,
     SettleItem, TokenRange,
 };
-use phalanx_state_machine::feature_level::ID_MEMORY_LEVEL;
 use phalanx_state_machine::invariants;
 use phalanx_state_machine::machine::MachineKind;
 use phalanx_state_machine::reply::{Effect, Rejection, Reply};
@@ -29,7 +29,7 @@ fn queue() -> Driver {
 }
 
 fn queue_with_fixed_limits() -> Driver {
-    with_queue(Driver { level: ID_MEMORY_LEVEL - 1, ..Driver::new(KIND) })
+    with_queue(Driver { level: Feature::IdMemory.level() - 1, ..Driver::new(KIND) })
 }
 
 fn with_queue(mut driver: Driver) -> Driver {

@@ -1,8 +1,8 @@
 //! A cluster has more than 100,000 queues only from a feature level on, and finds names of each kind apart.
 
+use phalanx_levels::Feature;
 use phalanx_state_machine::catalog::QUEUES_MAX;
 use phalanx_state_machine::command::{CommandKind, CreateQueue, QueueKind, QueueSettings, RaiseLevel};
-use phalanx_state_machine::feature_level::MANY_QUEUES_LEVEL;
 use phalanx_state_machine::invariants;
 use phalanx_state_machine::limits::POLICY_QUEUES_MAX;
 use phalanx_state_machine::reply::Reply;
@@ -19,7 +19,7 @@ fn create_of(kind: QueueKind, name: &str) -> CommandKind {
 #[test]
 fn the_limit_of_older_nodes_holds_until_the_cluster_is_upgraded() {
     let mut driver = started(2);
-    driver.one(CommandKind::RaiseLevel(RaiseLevel { level: MANY_QUEUES_LEVEL - 1 }));
+    driver.one(CommandKind::RaiseLevel(RaiseLevel { level: Feature::ManyQueues.level() - 1 }));
     for thousands in 0..100 {
         driver.apply((0..1_000).map(|number| create(&format!("q{thousands}.{number}"))).collect());
     }
@@ -33,7 +33,7 @@ fn the_limit_of_older_nodes_holds_until_the_cluster_is_upgraded() {
     driver.one(confirm_dropped(uid));
     row(driver.one(create("in-its-place")));
 
-    driver.one(CommandKind::RaiseLevel(RaiseLevel { level: MANY_QUEUES_LEVEL }));
+    driver.one(CommandKind::RaiseLevel(RaiseLevel { level: Feature::ManyQueues.level() }));
     row(driver.one(create("one-more")));
     let catalog = driver.machine.catalog_state().unwrap();
     assert_eq!(catalog.queue_count(), 100_001);
@@ -49,7 +49,7 @@ fn the_limit_of_older_nodes_holds_until_the_cluster_is_upgraded() {
 #[test]
 fn a_policy_that_has_outgrown_the_limit_can_be_repeated_and_deleted_but_not_changed() {
     let mut driver = started(2);
-    driver.one(CommandKind::RaiseLevel(RaiseLevel { level: MANY_QUEUES_LEVEL }));
+    driver.one(CommandKind::RaiseLevel(RaiseLevel { level: Feature::ManyQueues.level() }));
     let policy = |pattern| put("all", pattern, 0, QueueSettings { lease_ms: 5_000, ..Default::default() });
     assert_eq!(driver.one(policy("#")), Reply::Done);
     driver.apply((0..=POLICY_QUEUES_MAX).map(|number| create(&format!("q{number}"))).collect());

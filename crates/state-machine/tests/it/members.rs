@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use phalanx_levels::Feature;
 use phalanx_state_machine::catalog::{Catalog, NODES_MAX};
 use phalanx_state_machine::command::{
     Bootstrap, CommandKind, ConfirmGroup, GroupRow, JoinNode, NodeState, PlaceGroup, RaiseLevel, ReplicaRow,
     SetNode,
 };
-use phalanx_state_machine::feature_level::{AUTO_BALANCE_LEVEL, FORGETTING_LEVEL};
 use phalanx_state_machine::ids::replica_slot;
 use phalanx_state_machine::invariants;
 use phalanx_state_machine::machine::MachineKind;
@@ -233,7 +233,8 @@ fn places_are_never_given_twice_and_never_to_an_earlier_disk() {
 
 #[test]
 fn machines_are_stored_and_moves_are_taken_back_only_when_all_nodes_know_how() {
-    for (level, is_known) in [(AUTO_BALANCE_LEVEL - 1, false), (AUTO_BALANCE_LEVEL, true)] {
+    for (level, is_known) in [(Feature::AutoBalance.level() - 1, false), (Feature::AutoBalance.level(), true)]
+    {
         let mut driver = started(Bootstrap { level, ..plan(1) });
         let machine = "m".to_owned();
         let joined = JoinNode { node: 4, disk_id: id(4), machine, is_new: true, ..JoinNode::default() };
@@ -263,7 +264,7 @@ fn nodes_that_were_removed_never_keep_a_new_one_from_joining() {
         confirm_all_groups(&mut driver);
     }
     assert!(matches!(driver.one(join(last + 1, 1, true)), Reply::Rejected(_)), "as older replicas do");
-    driver.one(CommandKind::RaiseLevel(RaiseLevel { level: FORGETTING_LEVEL }));
+    driver.one(CommandKind::RaiseLevel(RaiseLevel { level: Feature::Forgetting.level() }));
     assert_eq!(driver.one(join(last + 1, 1, true)), Reply::Done);
     assert_eq!((catalog(&driver).nodes().count(), catalog(&driver).node(4)), (NODES_MAX, None));
     assert!(matches!(driver.one(join(4, 1_004, false)), Reply::Rejected(_)), "its old disk stays outside");

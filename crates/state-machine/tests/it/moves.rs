@@ -1,12 +1,12 @@
 //! Queues that migrate between shards: nothing in them changes on the way, at most one shard serves them, and
 //! late commands do nothing.
 
+use phalanx_levels::Feature;
 use phalanx_state_machine::catalog::QueueState;
 use phalanx_state_machine::command::{
     Attach, CommandKind, CreateQueue, DeliveryOptions, HandOver, HandOverStep, MoveQueue, MoveStep,
     NewMessage, PutQueue, QueueKind, RaiseLevel, Restore, RestoreNext, RestoredRow, Send, StepMove, Tick,
 };
-use phalanx_state_machine::feature_level::LEVEL_IN_BATCHES;
 use phalanx_state_machine::invariants;
 use phalanx_state_machine::machine::{Machine, MachineKind};
 use phalanx_state_machine::reply::{Effect, Rejection, Reply};
@@ -194,7 +194,7 @@ fn whatever_a_queue_holds_goes_with_it_there_and_back() {
 fn timed(driver: &mut Driver, wall_offset_ms: i64, kind: CommandKind) -> Reply {
     driver.index += 1;
     let mut entry = entry(driver.index, driver.now_ms, vec![kind]);
-    (entry.batch.level, entry.batch.wall_offset_ms) = (LEVEL_IN_BATCHES, wall_offset_ms);
+    (entry.batch.level, entry.batch.wall_offset_ms) = (Feature::LevelInBatches.level(), wall_offset_ms);
     driver.machine.apply(entry).replies.remove(0)
 }
 

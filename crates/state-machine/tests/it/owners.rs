@@ -1,8 +1,8 @@
 //! A queue is deleted with its owner, and with no other queue.
 
+use phalanx_levels::LEVEL;
 use phalanx_state_machine::catalog::QueueState;
 use phalanx_state_machine::command::{CommandKind, CreateQueue, RaiseLevel};
-use phalanx_state_machine::feature_level::LEVEL;
 use phalanx_state_machine::machine::MachineKind;
 use phalanx_state_machine::reply::{Rejection, Reply};
 

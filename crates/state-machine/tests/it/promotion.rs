@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use phalanx_levels::LEVEL;
 use phalanx_state_machine::catalog::{Draining, QueueEntry, QueueState};
 use phalanx_state_machine::command::{
     Bootstrap, CommandKind, ConfirmQueue, CreateQueue, DeleteQueue, DropQueue, ForgetSources, HandOverStep,
@@ -9,7 +10,6 @@ use phalanx_state_machine::command::{
     Receive, Restore, RestoreNext, Send, Settle, SettleAction, SettleItem, StepMove, Tick, TokenRange,
     Transfer, TransferMessage, Transferred, UpdateQueue,
 };
-use phalanx_state_machine::feature_level::LEVEL;
 use phalanx_state_machine::machine::{MachineKind, TransferRoute};
 use phalanx_state_machine::promotion::{self, Promotion};
 use phalanx_state_machine::reply::{Delivery, Reply};

@@ -3,11 +3,11 @@
 use std::ops::Range;
 
 use bytes::Bytes;
+use phalanx_levels::{Feature, LEVEL};
 use phalanx_state_machine::command::{
     Append, AppendBatch, CommandKind, HeldState, Hold, HoldAction, MessageRecords, NewMessage, Purge,
     PutQueue, QueueKind, QueueSettings, Receive, Send, Tick, Transaction, Transfer, TransferMessage,
 };
-use phalanx_state_machine::feature_level::{ID_MEMORY_LEVEL, LEVEL};
 use phalanx_state_machine::ids::Id128;
 use phalanx_state_machine::invariants;
 use phalanx_state_machine::limits::{
@@ -155,7 +155,7 @@ fn a_shorter_window_rewrites_no_rows_of_a_large_one_and_holds_after_a_restart() 
 fn request_ids_pass_two_million_once_the_level_and_the_size_allow_it() {
     let count = REQUESTS_ALLOWANCE as u64;
     for call in [send, receive] {
-        let mut driver = Driver { level: ID_MEMORY_LEVEL - 1, ..Driver::new(KIND) };
+        let mut driver = Driver { level: Feature::IdMemory.level() - 1, ..Driver::new(KIND) };
         resize(&mut driver, MIB);
         for start in (0..count).step_by(10_000) {
             let calls = (start..start + 10_000).map(|number| call(id(number)));

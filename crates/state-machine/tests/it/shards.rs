@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use phalanx_levels::Feature;
 use phalanx_state_machine::catalog::Catalog;
 use phalanx_state_machine::command::{
     AddShards, Bootstrap, CommandKind, ConfirmGroup, JoinNode, MoveQueue, NewShard, NodeState, OpenShard,
     SetNode,
 };
-use phalanx_state_machine::feature_level::ADDED_SHARDS_LEVEL;
 use phalanx_state_machine::invariants;
 use phalanx_state_machine::machine::MachineKind;
 use phalanx_state_machine::reply::{Rejection, Reply};
@@ -32,7 +32,7 @@ fn add(groups: &[u64], nodes: &[u64]) -> CommandKind {
 
 #[test]
 fn a_new_shard_takes_queues_only_once_it_is_open() {
-    let mut driver = with_one_shard(ADDED_SHARDS_LEVEL);
+    let mut driver = with_one_shard(Feature::AddedShards.level());
     assert_eq!(driver.one(add(&[2], &[2, 3, 1])), Reply::Done);
     driver.one(create("a"));
     driver.one(create("b"));
@@ -45,9 +45,9 @@ fn a_new_shard_takes_queues_only_once_it_is_open() {
 
 #[test]
 fn shards_are_added_all_or_none_and_never_with_fewer_replicas() {
-    let old = with_one_shard(ADDED_SHARDS_LEVEL - 1).one(add(&[2], &[1, 2, 3]));
+    let old = with_one_shard(Feature::AddedShards.level() - 1).one(add(&[2], &[1, 2, 3]));
     assert_eq!(old, Reply::Rejected(Rejection::Unsupported));
-    let mut driver = with_one_shard(ADDED_SHARDS_LEVEL);
+    let mut driver = with_one_shard(Feature::AddedShards.level());
     for (command, why) in [
         (add(&[2, 4], &[1, 2, 3]), "not the next one"),
         (add(&[2, 2], &[1, 2, 3]), "not the next one"),
@@ -85,7 +85,7 @@ fn founders_are_named_once_whatever_is_repeated_and_whichever_disk_is_lost() {
     let mut opened = 0;
     for seed in 0..100 {
         let mut rng = Rng::new(seed);
-        let mut driver = with_one_shard(ADDED_SHARDS_LEVEL);
+        let mut driver = with_one_shard(Feature::AddedShards.level());
         let mut model = BTreeMap::new();
         for step in 0..60 {
             let command = any_command(&mut rng, catalog(&driver), step);

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use phalanx_levels::LEVEL;
 use phalanx_state_machine::command::{Batch, CommandKind, DueMessage, EnqueueDue};
-use phalanx_state_machine::feature_level::LEVEL;
 use phalanx_state_machine::ids::{Id128, Sequence};
 use phalanx_state_machine::machine::{Entry, LoadError, Machine, MachineKind};
 use phalanx_state_machine::reply::{Applied, Payload};

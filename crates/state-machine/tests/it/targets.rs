@@ -1,12 +1,12 @@
 //! `targets_by_name`, the objects that get it in an upgrade, and messages that get their target at a commit.
 
+use phalanx_levels::LEVEL;
 use phalanx_state_machine::command::{
     Annotations, BeginRestore, CommandKind, ConfirmQueue, CreateAnnotated, CreateQueue, DeliveryOptions,
     DropQueue, MoveMessages, NameRestored, NewMessage, Overflow, ParkUndeliverable, PutQueue, QueueKind,
     QueueSettings, RaiseLevel, Receive, Send, Source, Tick, Transaction, Transfer, TransferMessage,
     Transferred,
 };
-use phalanx_state_machine::feature_level::LEVEL;
 use phalanx_state_machine::invariants;
 use phalanx_state_machine::limits::FORWARD_WINDOW_MESSAGES;
 use phalanx_state_machine::machine::{MachineKind, TransferRoute};

@@ -3,20 +3,20 @@
 
 use std::ops::RangeInclusive;
 
+use phalanx_levels::{LEVEL, RELEASED_LEVELS};
 use phalanx_proto::v1::KnownSettings;
 use phalanx_state_machine::command::SETTING_RULES;
-use phalanx_state_machine::feature_level::LEVEL;
 use tonic::metadata::MetadataMap;
 
 use super::AdminApi;
 use crate::auth::caller::Listener;
 
 /// The feature level of the last release whose requests do not say what they know.
-const SILENT_LEVEL_MAX: u32 = 9;
+const SILENT_LEVEL_MAX: u32 = RELEASED_LEVELS[2];
 
 /// The user agents of the released Rust clients and command lines. Two releases have the version 0.1.
 const RELEASED_AGENTS: [(&str, KnownSettings); 2] = [
-    ("phalanx-rust/0.1.", KnownSettings { level: 1, level_max: 8 }),
+    ("phalanx-rust/0.1.", KnownSettings { level: 1, level_max: RELEASED_LEVELS[1] }),
     ("phalanx-rust/0.2.", KnownSettings { level: SILENT_LEVEL_MAX, level_max: 0 }),
 ];
 

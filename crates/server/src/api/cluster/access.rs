@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use futures::future::join_all;
+use phalanx_levels::Feature;
 use phalanx_proto::v1;
 use phalanx_proto::v1::access_control_server::AccessControl;
 use phalanx_raft::RaftOptions;
 use phalanx_state_machine::command::{
     Access, AccessRule, CommandKind, DeleteAccess, Quota, RevokeAccessKeys,
 };
-use phalanx_state_machine::feature_level::OBJECT_RULES_LEVEL;
 use phalanx_state_machine::ids::NodeId;
 use phalanx_state_machine::machine::Machine;
 use phalanx_state_machine::reply::Reply;
@@ -49,7 +49,7 @@ impl AccessControl for AdminApi {
         }
         if call.request.access.as_ref().is_some_and(names_subscribe) {
             // An older leader would store the rule without the action.
-            catalog_reader::check_supported(call.state, OBJECT_RULES_LEVEL, "the action `subscribe`")?;
+            catalog_reader::check_supported(call.state, Feature::ObjectRules, "the action `subscribe`")?;
         }
         call.at_catalog(CallKind::Write, async |replica| {
             wait_founded(&replica, call.deadline).await?;

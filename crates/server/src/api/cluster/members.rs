@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use futures::future::join_all;
+use phalanx_levels::LEVEL;
 use phalanx_proto::health::NodeCondition;
 use phalanx_proto::v1::{self, NodeChange};
 use phalanx_raft::RaftOptions;
@@ -11,7 +12,6 @@ use phalanx_state_machine::command::{
     Balance, Command, CommandKind, GroupRow, MoveQueue, NodeRow, NodeState as Life, RaiseLevel, ReplicaRow,
     SetNode,
 };
-use phalanx_state_machine::feature_level::LEVEL;
 use phalanx_state_machine::ids::{NodeId, RaftGroupId};
 use tonic::Status;
 

@@ -12,10 +12,10 @@ mod replicas;
 pub(super) mod standby;
 
 use phalanx_canary::Canary;
+use phalanx_levels::LEVEL;
 use phalanx_proto::health::NodeCondition;
 use phalanx_proto::v1;
 use phalanx_proto::v1::cluster_server::Cluster;
-use phalanx_state_machine::feature_level::LEVEL;
 use tonic::{Request, Response, Status};
 
 use super::admin_call::{AdminApi, RequestTarget};

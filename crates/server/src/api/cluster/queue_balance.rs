@@ -1,9 +1,9 @@
 //! `Cluster.BalanceQueues`, and the part of the cluster's status about queue loads and moves.
 
+use phalanx_levels::Feature;
 use phalanx_proto::v1;
 use phalanx_state_machine::catalog::QueueEntry;
 use phalanx_state_machine::command::{BalanceAction, BalanceQueues, CommandKind};
-use phalanx_state_machine::feature_level::LIVE_MOVES_LEVEL;
 use tonic::Status;
 
 use crate::auth::caller::Caller;
@@ -15,7 +15,7 @@ use crate::routing::remote_command::run_on_leader;
 use crate::routing::router::{self, LOOKUP_DEADLINE};
 
 pub(super) async fn switch(state: &NodeState, request: v1::BalanceQueuesRequest) -> Result<(), Status> {
-    check_supported(state, LIVE_MOVES_LEVEL, "balancing queues")?;
+    check_supported(state, Feature::LiveMoves, "balancing queues")?;
     let command = if request.name.is_empty() {
         BalanceQueues::from(if request.enabled { BalanceAction::SwitchOn } else { BalanceAction::SwitchOff })
     } else {
@@ -31,7 +31,7 @@ pub(super) async fn switch(state: &NodeState, request: v1::BalanceQueuesRequest)
 /// The status of the queue balancer. `None` if the cluster's feature level has no balancer.
 pub(super) fn status(state: &NodeState, caller: &Caller) -> Option<v1::QueueBalance> {
     let mut balance = state.catalog().group.read(|machine| {
-        let catalog = machine.catalog_state().filter(|catalog| catalog.level() >= LIVE_MOVES_LEVEL)?;
+        let catalog = machine.catalog_state().filter(|catalog| Feature::LiveMoves.is_in(catalog.level()))?;
         let current_move = catalog.migrating().find_map(move_of);
         let loads = catalog.shard_loads().iter().map(|(&shard, &load)| v1::ShardLoad { shard, load });
         Some(v1::QueueBalance { enabled: catalog.balances_queues(), loads: loads.collect(), current_move })

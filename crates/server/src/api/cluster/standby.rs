@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use phalanx_levels::Feature;
 use phalanx_proto::raft::v1::region_server::Region;
 use phalanx_proto::raft::v1::{
     AwaitIndexRequest, AwaitIndexResponse, FollowRequest, FollowResponse, InventoryRequest,
@@ -12,7 +13,6 @@ use phalanx_proto::raft::v1::{
 use phalanx_proto::v1;
 use phalanx_proto::v1::standby_server::Standby;
 use phalanx_state_machine::catalog::Catalog;
-use phalanx_state_machine::feature_level::STANDBY_LEVEL;
 use prost::Message as _;
 use tonic::{Request, Response, Status};
 
@@ -79,8 +79,11 @@ impl Region for RegionApi {
             let why = format!("the standby follows another cluster than {}", state.cluster());
             return Err(status::new(Reason::Invalid, why));
         }
-        if members::feature_level(state) < STANDBY_LEVEL {
-            let why = format!("a standby needs feature level {STANDBY_LEVEL}: run `phalanx cluster upgrade`");
+        if !Feature::Standby.is_in(members::feature_level(state)) {
+            let why = format!(
+                "a standby needs feature level {needed}: run `phalanx cluster upgrade`",
+                needed = Feature::Standby.level()
+            );
             return Err(status::new(Reason::Invalid, why));
         }
         standbys::note_call(state, &request).await;

@@ -4,9 +4,9 @@
 mod hold;
 
 use bytes::Bytes;
+use phalanx_levels::Feature;
 use phalanx_proto::v1;
 use phalanx_proto::v1::holds_server::Holds;
-use phalanx_state_machine::feature_level::HOLDS_LEVEL;
 use phalanx_state_machine::ids::Id128;
 use phalanx_state_machine::reply::{HeldGroup, Rejection};
 use tonic::{Request, Response, Status};
@@ -31,7 +31,7 @@ impl Holds for AdminApi {
     ) -> Result<Response<v1::HoldGroupResponse>, Status> {
         let rule = &authorize::HOLD_GROUP;
         let mut call = self.admit(request, rule, |asked| target(&asked.namespace, &asked.queue))?;
-        check_supported(call.state, HOLDS_LEVEL, "holding a group")?;
+        check_supported(call.state, Feature::Holds, "holding a group")?;
         let command = hold::acquire_command(&call.request)?;
         let (wait_until, deadline) = wait_times(&call.caller, call.request.wait_ms)?;
         call.deadline = deadline;
@@ -71,7 +71,7 @@ impl Holds for AdminApi {
     ) -> Result<Response<v1::GroupState>, Status> {
         let call =
             self.admit(request, &authorize::GET_GROUP_STATE, |asked| target(&asked.namespace, &asked.queue))?;
-        check_supported(call.state, HOLDS_LEVEL, "reading a group's state")?;
+        check_supported(call.state, Feature::Holds, "reading a group's state")?;
         let serve = async |local: LocalQueue| {
             linearize(&local.replica, time_left(call.deadline)).await?;
             let found =
@@ -91,7 +91,7 @@ impl Holds for AdminApi {
     ) -> Result<Response<v1::ListGroupKeysResponse>, Status> {
         let call =
             self.admit(request, &authorize::LIST_GROUP_KEYS, |asked| target(&asked.namespace, &asked.queue))?;
-        check_supported(call.state, HOLDS_LEVEL, "listing the keys of groups")?;
+        check_supported(call.state, Feature::Holds, "listing the keys of groups")?;
         let v1::ListGroupKeysRequest { page_size, page_token, state_updated_after_ms, .. } = &call.request;
         let size = if *page_size == 0 { GROUPS_PAGE_DEFAULT } else { GROUPS_PAGE_MAX.min(*page_size) };
         let serve = async |local: LocalQueue| {
@@ -124,7 +124,7 @@ fn admit_holder<'a>(
     rule: &'static Rule,
 ) -> Result<(AdminCall<'a, v1::HoldRequest>, Id128), Status> {
     let call = api.admit(request, rule, |asked| target(&asked.namespace, &asked.queue))?;
-    check_supported(call.state, HOLDS_LEVEL, "holding a group")?;
+    check_supported(call.state, Feature::Holds, "holding a group")?;
     let consumer = convert::id("consumer_id", &call.request.consumer_id)?;
     Ok((call, consumer))
 }

@@ -11,14 +11,12 @@ mod read;
 mod throttle;
 mod wait;
 
+use phalanx_levels::Feature;
 use phalanx_proto::handover::FetchHandover;
 use phalanx_proto::unbuffered::OwnRequest;
 use phalanx_proto::v1;
 use phalanx_proto::v1::logs_server::Logs;
 use phalanx_state_machine::command::{CommandKind, QueueKind, TrimTopic};
-use phalanx_state_machine::feature_level::{
-    IGNORED_LIMITS_LEVEL, KEY_RETENTION_LEVEL, LOG_TRANSACTIONS_LEVEL,
-};
 use phalanx_state_machine::machine::{Isolation, LogView};
 use phalanx_state_machine::reply::{LogBounds, Reply};
 use tonic::{Request, Response, Status};
@@ -48,10 +46,10 @@ impl Logs for AdminApi {
             // them, and an open transaction blocks its readers.
             let target = Target::Queue { namespace: &call.namespace, name: &asked.topic };
             call.state.admit(&call.caller, &authorize::APPEND.as_manage(), &target)?;
-            check_supported(call.state, IGNORED_LIMITS_LEVEL, "ignores_limits")?;
+            check_supported(call.state, Feature::IgnoredLimits, "ignores_limits")?;
         }
         if asked.batches.iter().any(append::needs_transactions_level) {
-            check_supported(call.state, LOG_TRANSACTIONS_LEVEL, "this batch")?;
+            check_supported(call.state, Feature::LogTransactions, "this batch")?;
         }
         append::check_size(&asked.batches)?;
         for batch in &asked.batches {
@@ -60,7 +58,7 @@ impl Logs for AdminApi {
         let path = format!("{}/{}", call.namespace, asked.topic);
         let serve = |local| async {
             if append::needs_kept_keys(&local, &asked.batches) {
-                check_supported(call.state, KEY_RETENTION_LEVEL, "keeps_key")?;
+                check_supported(call.state, Feature::KeyRetention, "keeps_key")?;
             }
             append::serve(local, &asked.batches, &path, shares_frame, call.deadline).await
         };

@@ -7,10 +7,10 @@
 
 use std::time::Duration;
 
+use phalanx_levels::Feature;
 use phalanx_proto::v1::{self, PendingArrival};
 use phalanx_state_machine::catalog::QueueEntry;
 use phalanx_state_machine::command::{Command, CommandKind, NewMessage, Send, Tick, Transaction};
-use phalanx_state_machine::feature_level::{DEDUP_OPTIONS_LEVEL, LARGE_TRANSACTIONS_LEVEL};
 use phalanx_state_machine::ids::QueueUid;
 use phalanx_state_machine::limits::{LARGE_TRANSACTION_QUEUES_MAX, OUTBOX_PREFIX};
 use phalanx_state_machine::machine::{Machine, TransferRoute};
@@ -20,7 +20,7 @@ use tonic::Status;
 
 use crate::api::retry::time_left;
 use crate::replica::Replica;
-use crate::routing::catalog_reader::known_level;
+use crate::routing::catalog_reader::has_feature;
 use crate::routing::node_state::NodeState;
 use crate::routing::{dependencies, target_room};
 use crate::status;
@@ -46,7 +46,7 @@ pub(super) async fn check_targets(
     transaction: &Transaction,
     deadline: Instant,
 ) -> Result<(), Status> {
-    if known_level(state) < Some(LARGE_TRANSACTIONS_LEVEL) {
+    if !has_feature(state, Feature::LargeTransactions) {
         return Ok(());
     }
     let wanted = replica.group.read(|machine| machine.wanted_room(transaction));
@@ -64,7 +64,7 @@ pub(super) async fn check_duplicates(
     deadline: Instant,
 ) -> Result<(), Status> {
     let messages: Vec<NewMessage> = messages.iter().filter_map(id_to_check).collect();
-    if messages.is_empty() || known_level(state) < Some(DEDUP_OPTIONS_LEVEL) {
+    if messages.is_empty() || !has_feature(state, Feature::DedupOptions) {
         return Ok(());
     }
     // An application may be retrying a commit whose outcome it did not learn, and whose ids are still on

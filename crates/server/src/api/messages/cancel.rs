@@ -3,9 +3,9 @@
 //! The response has the number of messages that were cancelled. The call takes the same path to the shard's
 //! leader as the administrative changes of a queue, such as a purge.
 
+use phalanx_levels::Feature;
 use phalanx_proto::v1;
 use phalanx_state_machine::command::{CommandKind, DeleteMessages};
-use phalanx_state_machine::feature_level::HOLDS_LEVEL;
 use phalanx_state_machine::reply::Reply;
 use tonic::{Request, Response, Status};
 
@@ -24,7 +24,7 @@ pub(super) async fn cancel_scheduled(
         api.admit(request, &authorize::CANCEL_SCHEDULED, |asked| queue(&asked.namespace, &asked.queue))?;
     let sequences = &call.request.sequences;
     at_most("sequences", "count", sequences.len(), CANCEL_MESSAGES_MAX)?;
-    check_supported(call.state, HOLDS_LEVEL, "cancelling")?;
+    check_supported(call.state, Feature::Holds, "cancelling")?;
     let cancel = |uid| {
         Ok(CommandKind::CancelScheduled(DeleteMessages { uid, sequences: sequences.clone(), end_reason: 0 }))
     };

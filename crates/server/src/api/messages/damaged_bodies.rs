@@ -8,9 +8,9 @@ use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::time::Duration;
 
+use phalanx_levels::Feature;
 use phalanx_raft::damage::BodyLoss;
 use phalanx_state_machine::command::{SettleAction, SettleItem, TokenRange};
-use phalanx_state_machine::feature_level::LOST_BODIES_LEVEL;
 use phalanx_state_machine::ids::{Id128, Sequence, Token};
 use phalanx_state_machine::machine::Machine;
 use phalanx_state_machine::reply::{Delivery, Reply, SettleOutcome, SettleResult};
@@ -89,7 +89,7 @@ pub(super) async fn recover_or_park(
         "no replica can read these messages: they are parked"
     );
     // Below that feature level, a defer is the only way to park a message that has attempts left.
-    let knows_damage = local.replica.group.read(Machine::level) >= LOST_BODIES_LEVEL;
+    let knows_damage = Feature::LostBodies.is_in(local.replica.group.read(Machine::level));
     let action = if knows_damage { SettleAction::ParkDamaged } else { SettleAction::Defer };
     settle(local, recipient.consumer(), action, tokens).await.map(drop)
 }

@@ -7,10 +7,10 @@
 
 use std::sync::Arc;
 
+use phalanx_levels::Feature;
 use phalanx_proto::v1;
 use phalanx_state_machine::catalog::QueueEntry;
 use phalanx_state_machine::command::{DeleteMessages, DeliveryOptions, NewMessage, QueueKind};
-use phalanx_state_machine::feature_level::EDITED_MOVES_LEVEL;
 use tokio::time::Instant;
 use tonic::Status;
 
@@ -47,7 +47,7 @@ pub(super) async fn admit(
     else {
         return Err(status::invalid("sends.moved", "is for a transaction that only replaces one message"));
     };
-    check_supported(state, EDITED_MOVES_LEVEL, "sends.moved")?;
+    check_supported(state, Feature::EditedMoves, "sends.moved")?;
     let namespace = convert::namespace(&request.namespace)?;
     // Errors about the target come after this check, so that they reveal nothing to a caller without
     // permission.
@@ -109,7 +109,7 @@ pub(super) async fn prepare_take(
         return Err(status::queue_not_found(&entry.namespace, &entry.name));
     }
     // A subscription can remove only messages that it has pulled from its topic.
-    if entry.kind() == QueueKind::Subscription && check_supported(state, EDITED_MOVES_LEVEL, "").is_ok() {
+    if entry.kind() == QueueKind::Subscription && check_supported(state, Feature::EditedMoves, "").is_ok() {
         let replica = Arc::clone(&local.replica);
         pull_waiting(&LocalQueue { replica, uid: entry.uid, settings: entry.settings.clone() }, deadline)
             .await?;

@@ -12,11 +12,11 @@
 use std::fmt;
 
 use bytes::{Bytes, BytesMut};
+use phalanx_levels::Feature;
 use phalanx_proto::codec::{self, Shaped as _};
 use phalanx_proto::encoded::{MessageFields, MessageView};
 use phalanx_proto::v1;
 use phalanx_state_machine::command::{DeliveryOptions, NewMessage};
-use phalanx_state_machine::feature_level::MESSAGE_LIMITS_LEVEL;
 use phalanx_state_machine::ids::TimestampMs;
 use phalanx_state_machine::limits::MessageLimits;
 use phalanx_state_machine::reply::Delivery;
@@ -82,7 +82,7 @@ pub fn check_large_headers<'a>(
     let mut level = None;
     for (position, encoded) in large {
         level = level.or_else(|| known_level(state));
-        if level >= Some(MESSAGE_LIMITS_LEVEL) {
+        if level.is_some_and(|level| Feature::MessageLimits.is_in(level)) {
             break;
         }
         check_older_limits(position, encoded).map_err(|error| match level {
@@ -93,7 +93,7 @@ pub fn check_large_headers<'a>(
     Ok(())
 }
 
-/// Checks a message against the header limits below feature level 10 ([`MESSAGE_LIMITS_LEVEL`]).
+/// Checks a message against the header limits below feature level 10 ([`Feature::MessageLimits`]).
 fn check_older_limits(position: usize, encoded: &Bytes) -> Result<(), Status> {
     const BYTES_MAX: usize = MessageLimits::at(0).headers_bytes;
     let has_few = |view: MessageView<'_>| view.headers().count() <= OLDER_HEADERS_MAX;

@@ -16,11 +16,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use phalanx_levels::Feature;
 use phalanx_proto::v1;
 use phalanx_state_machine::command::{
     Command, CommandKind, GroupMode, Receive, SettleAction, SettleItem, TokenRange,
 };
-use phalanx_state_machine::feature_level::{GROUP_MODES_LEVEL, HOLDS_LEVEL};
 use phalanx_state_machine::ids::Id128;
 use phalanx_state_machine::limits::RECEIVE_WINDOW_MAX_MS;
 use phalanx_state_machine::machine::Selector;
@@ -157,7 +157,7 @@ fn check_request(
         ));
     }
     if request.held_group || request.keep_parked || request.include_ready {
-        check_supported(state, HOLDS_LEVEL, "held_group, keep_parked or include_ready")?;
+        check_supported(state, Feature::Holds, "held_group, keep_parked or include_ready")?;
     }
     let (wait_until, deadline) = wait_times(caller, request.wait_ms)?;
     if request.lease_ms > LEASE_MS_MAX {
@@ -199,7 +199,8 @@ fn group_mode(state: &NodeState, number: i32) -> Result<GroupMode, Status> {
         Err(_) => Err(status::invalid("group_mode", "is not a mode that this version knows")),
         Ok(GroupMode::Ordered) => Ok(GroupMode::Ordered),
         Ok(mode) => {
-            Ok(check_supported(state, GROUP_MODES_LEVEL, "group_mode").map_or(GroupMode::Ordered, |()| mode))
+            Ok(check_supported(state, Feature::GroupModes, "group_mode")
+                .map_or(GroupMode::Ordered, |()| mode))
         }
     }
 }

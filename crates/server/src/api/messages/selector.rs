@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use phalanx_state_machine::feature_level::SELECTORS_LEVEL;
+use phalanx_levels::Feature;
 use phalanx_state_machine::machine::Selector;
 use tonic::Status;
 
@@ -24,7 +24,7 @@ pub(super) fn parse(
     if text.is_empty() {
         return Ok(None);
     }
-    check_supported(state, SELECTORS_LEVEL, "selector")?;
+    check_supported(state, Feature::Selectors, "selector")?;
     if held_group {
         return Err(status::invalid("selector", "cannot be combined with held_group"));
     }

@@ -9,11 +9,11 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
+use phalanx_levels::Feature;
 use phalanx_proto::v1;
 use phalanx_state_machine::command::{
     AckOrder, Command, CommandKind, LateAck, Settle, SettleAction, SettleItem, TokenRange,
 };
-use phalanx_state_machine::feature_level::{DEPENDENCIES_LEVEL, HOLDS_LEVEL, RECEIVER_OPTIONS_LEVEL};
 use phalanx_state_machine::ids::{Id128, QueueUid};
 use phalanx_state_machine::reply::{Reply, SettleOutcome, SettleResult};
 use phalanx_state_machine::wall_clock::WallClock;
@@ -57,7 +57,7 @@ pub(in crate::api) async fn settle(
         check_option_level(&api.state, "items.late")?;
     }
     if items.iter().any(|item| item.late.is_some() && item.action() == SettleAction::Nack) {
-        check_supported(&api.state, RECEIVER_OPTIONS_LEVEL, "a late nack")?;
+        check_supported(&api.state, Feature::ReceiverOptions, "a late nack")?;
     }
     check_headers_level(&api.state, &request.items)?;
     let deadline = Instant::now() + caller.unary_deadline(api.state.groups.pace());
@@ -84,7 +84,7 @@ async fn record_relay(
     queue: &str,
     target: &v1::RelayTarget,
 ) -> Result<(), Status> {
-    check_supported(state, DEPENDENCIES_LEVEL, "relayed_to")?;
+    check_supported(state, Feature::Dependencies, "relayed_to")?;
     let target_namespace = convert::namespace(&target.namespace)?;
     let target_name = convert::queue_name("relayed_to.name", &target.name)?;
     if !dependencies::are_recorded(state) {
@@ -139,7 +139,7 @@ pub(super) fn check_headers_level(state: &NodeState, items: &[v1::SettleItem]) -
     if items.iter().all(|item| item.headers.is_none()) {
         return Ok(());
     }
-    check_supported(state, HOLDS_LEVEL, "changing headers")
+    check_supported(state, Feature::Holds, "changing headers")
 }
 
 /// Builds the command that settles `items`.

@@ -10,12 +10,12 @@
 
 use std::collections::BTreeSet;
 
+use phalanx_levels::Feature;
 use phalanx_proto::v1;
 use phalanx_state_machine::catalog::QueueEntry;
 use phalanx_state_machine::command::{
     Command, CommandKind, DeleteMessages, HeldState, QueueKind, Send, Transaction,
 };
-use phalanx_state_machine::feature_level::{HOLDS_LEVEL, LARGE_TRANSACTIONS_LEVEL};
 use phalanx_state_machine::ids::{Id128, QueueUid};
 use phalanx_state_machine::limits::{
     BODY_BYTES_MAX, GATEWAY_PREFIX, LARGE_TRANSACTION_PARTS_MAX, LARGE_TRANSACTION_QUEUES_MAX,
@@ -78,10 +78,10 @@ pub(in crate::api) async fn transact(
         check_take_level(&api.state, "settles.taken")?;
     }
     if !request.cancels.is_empty() || request.settles.iter().any(needs_holds_level) {
-        check_supported(&api.state, HOLDS_LEVEL, "items, held_group_state or cancels")?;
+        check_supported(&api.state, Feature::Holds, "items, held_group_state or cancels")?;
     }
     if request.sends.iter().any(|send| is_staged(&request, send)) {
-        check_supported(&api.state, LARGE_TRANSACTIONS_LEVEL, "staging")?;
+        check_supported(&api.state, Feature::LargeTransactions, "staging")?;
     }
     let namespace = convert::namespace(&request.namespace)?;
     let mut names: Vec<&str> = settled.iter().chain(&sent_to).map(|(_, queue)| queue.as_str()).collect();

@@ -5,12 +5,12 @@
 
 use std::time::Duration;
 
+use phalanx_levels::Feature;
 use phalanx_proto::v1;
 use phalanx_state_machine::catalog::QueueEntry;
 use phalanx_state_machine::command::{
     Command, CommandKind, CreateQueue, DeliveryOptions, NewMessage, QueueKind, QueueSettings,
 };
-use phalanx_state_machine::feature_level::TRANSACTION_TARGETS_LEVEL;
 use phalanx_state_machine::ids::{QueueUid, RaftGroupId};
 use phalanx_state_machine::limits::{BODY_BYTES_MAX, OUTBOX_PREFIX};
 use tokio::time::Instant;
@@ -61,7 +61,7 @@ pub(super) fn prepare_for_outbox(
         return Err(status::invalid("delay_ms", "a strict queue does not support per-message delays"));
     }
     if messages.iter().any(|message| message.dedup_hash.is_some()) {
-        check_supported(state, TRANSACTION_TARGETS_LEVEL, "a deduplication_id for another shard")?;
+        check_supported(state, Feature::TransactionTargets, "a deduplication_id for another shard")?;
     }
     let priority_only = |message: &NewMessage| {
         let priority = message.options.as_ref().map_or(0, |options| options.priority);

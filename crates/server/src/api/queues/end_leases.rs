@@ -6,12 +6,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use phalanx_levels::Feature;
 use phalanx_proto::v1;
 use phalanx_state_machine::catalog::QueueEntry;
 use phalanx_state_machine::command::{
     CommandKind, Hold, HoldAction, Settle, SettleAction, SettleItem, Tick, TokenRange,
 };
-use phalanx_state_machine::feature_level::HOLDS_LEVEL;
 use phalanx_state_machine::ids::{Id128, QueueUid, Sequence, Token};
 use phalanx_state_machine::machine::{MessageState, PeekedMessage};
 use phalanx_state_machine::reply::Reply;
@@ -112,7 +112,7 @@ async fn end_for(
     let hold = |action: HoldAction| {
         CommandKind::Hold(Hold { uid, consumer, action: action.into(), ..Hold::default() })
     };
-    let has_hold = replica.group.read(|machine| machine.level()) >= HOLDS_LEVEL
+    let has_hold = replica.group.read(|machine| Feature::Holds.is_in(machine.level()))
         && matches!(submit(replica, deadline, hold(HoldAction::Read)).await?, Reply::Held(Some(_)));
     let command = if has_hold {
         hold(HoldAction::Release)

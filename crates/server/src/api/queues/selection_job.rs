@@ -8,10 +8,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use phalanx_levels::Feature;
 use phalanx_proto::{parts, v1};
 use phalanx_state_machine::catalog::QueueEntry;
 use phalanx_state_machine::command::{CommandKind, DeleteMessages, MoveMessages, QueueKind, Redrive};
-use phalanx_state_machine::feature_level::{SUBSCRIPTION_MOVES_LEVEL, redrive_leaves_deferred};
+use phalanx_state_machine::feature_level::redrive_leaves_deferred;
 use phalanx_state_machine::ids::{QueueUid, Sequence};
 use phalanx_state_machine::machine::PeekedMessage;
 use phalanx_state_machine::reply::{ParkReason, Reply};
@@ -87,7 +88,7 @@ impl AdminCall<'_, v1::SiftRequest> {
                     .await?;
             }
             v1::SiftAction::Move => {
-                if !parked && check_supported(self.state, SUBSCRIPTION_MOVES_LEVEL, "").is_ok() {
+                if !parked && check_supported(self.state, Feature::SubscriptionMoves, "").is_ok() {
                     let local =
                         LocalQueue { replica: Arc::clone(replica), uid, settings: entry.settings.clone() };
                     pull_waiting(&local, self.deadline).await?;
@@ -220,7 +221,7 @@ impl AdminCall<'_, v1::SiftRequest> {
             return Err(status::invalid("target", "is a subscription whose topic was deleted"));
         }
         self.admit_also(Action::Send, namespace, name)?;
-        check_supported(self.state, SUBSCRIPTION_MOVES_LEVEL, "a move to a subscription")?;
+        check_supported(self.state, Feature::SubscriptionMoves, "a move to a subscription")?;
         if router::find_queue_at_leader(self.state, namespace, name).await?.settings.compact {
             return Err(status::invalid("target", "is a subscription of a compacted topic"));
         }

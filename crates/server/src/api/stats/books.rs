@@ -5,11 +5,11 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures::future::try_join_all;
+use phalanx_levels::Feature;
 use phalanx_proto::books::OTHER_NAMESPACES_MAX;
 use phalanx_proto::raft::v1::{CollectStatsRequest, CollectStatsResponse};
 use phalanx_proto::v1;
 use phalanx_state_machine::books::{DELETED_SUM_NAME, QueueBooks};
-use phalanx_state_machine::feature_level::BOOKS_LEVEL;
 use phalanx_state_machine::ids::{QueueUid, RaftGroupId, TimestampMs};
 use phalanx_state_machine::machine::BooksScope;
 use phalanx_state_machine::parts::Part;
@@ -39,7 +39,7 @@ struct BooksRanking<'a> {
 }
 
 pub(super) async fn get(call: &AdminCall<'_, v1::GetBooksRequest>) -> Result<Response<v1::Books>, Status> {
-    check_supported(call.state, BOOKS_LEVEL, "GetBooks")?;
+    check_supported(call.state, Feature::Books, "GetBooks")?;
     let whole = match get_one(call).await {
         Err(refusal) => call.partitioned(refusal, &call.request.name, 0).await?,
         answer => return answer,
@@ -53,7 +53,7 @@ pub(super) async fn get(call: &AdminCall<'_, v1::GetBooksRequest>) -> Result<Res
 pub(super) async fn list(
     call: &AdminCall<'_, v1::ListBooksRequest>,
 ) -> Result<v1::ListBooksResponse, Status> {
-    check_supported(call.state, BOOKS_LEVEL, "ListBooks")?;
+    check_supported(call.state, Feature::Books, "ListBooks")?;
     if call.request.names.len() > NAMES_MAX {
         return Err(status::invalid("names", format!("at most {NAMES_MAX} are allowed")));
     }

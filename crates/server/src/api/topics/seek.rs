@@ -3,10 +3,10 @@
 
 use std::sync::Arc;
 
+use phalanx_levels::Feature;
 use phalanx_proto::v1;
 use phalanx_state_machine::catalog::QueueEntry;
 use phalanx_state_machine::command::{Backlog, CommandKind, Seek, TopicPosition, TopicPositionKind};
-use phalanx_state_machine::feature_level::{ENDS_LEVEL, STANDALONE_LEVEL};
 use phalanx_state_machine::reply::{Rejection, Reply};
 use tokio::time::Instant;
 use tonic::{Response, Status};
@@ -72,12 +72,12 @@ pub(super) async fn position<Q: Sync>(
     let Some(v1::place::Kind::Backlog(asked)) = &place.kind else {
         return position_from_proto(field, Some(place.clone()));
     };
-    catalog_reader::check_supported(call.state, STANDALONE_LEVEL, "the position of a backlog")?;
+    catalog_reader::check_supported(call.state, Feature::Standalone, "the position of a backlog")?;
     if asked.restart_ttl {
         if moved.is_empty() {
             return Err(status::invalid(field, "restart_ttl is only for a seek"));
         }
-        catalog_reader::check_supported(call.state, ENDS_LEVEL, "restart_ttl")?;
+        catalog_reader::check_supported(call.state, Feature::Ends, "restart_ttl")?;
     }
     let name = if asked.subscription.is_empty() { moved } else { &asked.subscription };
     convert::queue_name(field, name)?;

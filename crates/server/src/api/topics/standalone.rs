@@ -1,10 +1,10 @@
 //! Standalone subscriptions, which have names of their own and may outlive their topic: the permissions that
 //! they need on the topic, and their listings.
 
+use phalanx_levels::Feature;
 use phalanx_proto::v1;
 use phalanx_state_machine::catalog::QueueEntry;
 use phalanx_state_machine::command::{QueueKind, UpdateQueue};
-use phalanx_state_machine::feature_level::STANDALONE_LEVEL;
 use phalanx_state_machine::ids::QueueUid;
 use tonic::Status;
 
@@ -34,7 +34,7 @@ pub(super) fn admit_source(
     let namespace = if source.namespace.is_empty() { &call.namespace } else { &source.namespace };
     call.admit_also(Action::Subscribe, convert::namespace(namespace)?, &source.name)?;
     convert::queue_name("source.name", &source.name)?;
-    catalog_reader::check_supported(call.state, STANDALONE_LEVEL, "a standalone subscription")?;
+    catalog_reader::check_supported(call.state, Feature::Standalone, "a standalone subscription")?;
     Ok(v1::TopicName { namespace: namespace.clone(), name: source.name.clone() })
 }
 

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use phalanx_levels::Feature;
 use phalanx_raft::Group;
 use phalanx_state_machine::catalog::{Catalog, QueueEntry};
-use phalanx_state_machine::feature_level::OBJECT_RULES_LEVEL;
 use phalanx_state_machine::machine::Machine;
 
 use super::AccessControl;
@@ -105,5 +105,5 @@ fn source_digest(machine: &Machine) -> u64 {
 }
 
 fn has_object_rules(machine: &Machine) -> bool {
-    machine.catalog_state().is_some_and(|catalog| catalog.level() >= OBJECT_RULES_LEVEL)
+    machine.catalog_state().is_some_and(|catalog| Feature::ObjectRules.is_in(catalog.level()))
 }

@@ -8,9 +8,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use futures::FutureExt as _;
+use phalanx_levels::Feature;
 use phalanx_state_machine::catalog::Migration;
 use phalanx_state_machine::command::{Batch, CatchUp, CommandKind, MoveProof, Restore, RestoredRow, Tick};
-use phalanx_state_machine::feature_level::LIVE_MOVES_LEVEL;
 use phalanx_state_machine::ids::QueueUid;
 use phalanx_state_machine::limits::{PREPARED_MESSAGES_MAX, WALL_STEP_MIN_MS};
 use phalanx_state_machine::machine::{Entry, Machine};
@@ -170,7 +170,7 @@ impl<'a> Destination<'a> {
 
     async fn show_witness(&mut self, step: CommandKind) -> Result<(), MoveFailure> {
         let Some(mut witness) = self.witness.take() else { return Ok(()) };
-        let batch = Batch { level: LIVE_MOVES_LEVEL, ..Batch::new(0, vec![step.into()]) };
+        let batch = Batch { level: Feature::LiveMoves.level(), ..Batch::new(0, vec![step.into()]) };
         let entry = Entry { index: self.last_step, term: 0, batch };
         let applying = self.state.groups.on_disk(move |_, _| {
             let replies = witness.apply_without_effects(entry).replies;

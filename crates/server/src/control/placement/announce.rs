@@ -3,9 +3,9 @@
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use phalanx_levels::Feature;
 use phalanx_state_machine::catalog::Catalog;
 use phalanx_state_machine::command::{Command, CommandKind, JoinNode, NodeState as Life};
-use phalanx_state_machine::feature_level::AUTO_BALANCE_LEVEL;
 
 use crate::replica::CATALOG;
 use crate::routing::node_state::NodeState;
@@ -50,7 +50,7 @@ pub async fn run(state: Arc<NodeState>, zone: Arc<OnceLock<String>>) {
 /// The command that updates this node's row, or `None` if the row is up to date.
 fn update(state: &NodeState, catalog: &Catalog, zone: Option<&String>) -> Option<JoinNode> {
     let row = catalog.node(state.node()).filter(|row| row.disk_id == state.identity.store_id)?;
-    let machine = if catalog.level() >= AUTO_BALANCE_LEVEL { state.config.machine() } else { "" };
+    let machine = if Feature::AutoBalance.is_in(catalog.level()) { state.config.machine() } else { "" };
     let join = JoinNode {
         node: row.node,
         disk_id: row.disk_id,

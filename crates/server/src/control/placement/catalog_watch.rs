@@ -12,10 +12,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use phalanx_levels::LEVEL;
 use phalanx_proto::raft::v1::HelloRequest;
 use phalanx_state_machine::catalog::Catalog;
 use phalanx_state_machine::command::{GroupRow, NodeState as Life, ReplicaRow};
-use phalanx_state_machine::feature_level::LEVEL;
 use phalanx_state_machine::ids::{NodeId, RaftGroupId, ReplicaId, replica_slot};
 use tokio::task::JoinSet;
 

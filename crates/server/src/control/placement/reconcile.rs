@@ -11,10 +11,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::{join, join_all};
+use phalanx_levels::Feature;
 use phalanx_proto::raft::v1::{ArrangeRequest, WantedReplica};
 use phalanx_state_machine::catalog::Catalog;
 use phalanx_state_machine::command::{Balance, Command, CommandKind, ConfirmGroup, GroupRow, NodeRow};
-use phalanx_state_machine::feature_level::AUTO_BALANCE_LEVEL;
 use phalanx_state_machine::ids::NodeId;
 use phalanx_state_machine::reply::{Rejection, Reply};
 use tonic::Status;
@@ -185,7 +185,7 @@ pub fn placement_input(state: &NodeState) -> Option<PlacementInput> {
     }
     state.catalog().group.read(|machine| {
         let catalog = machine.catalog_state().filter(|catalog| catalog.cluster().is_some())?;
-        let has_level = catalog.level() >= AUTO_BALANCE_LEVEL;
+        let has_level = Feature::AutoBalance.is_in(catalog.level());
         Some(PlacementInput {
             targets: catalog.nodes().map(|row| (row.node, to_target(row, has_level))).collect(),
             groups: catalog.groups().map(|row| (row.group, row.clone())).collect(),

@@ -6,11 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
+use phalanx_levels::Feature;
 use phalanx_state_machine::catalog::Catalog;
 use phalanx_state_machine::command::{
     AddShards, Command, CommandKind, NewShard, NodeState as Life, OpenShard,
 };
-use phalanx_state_machine::feature_level::ADDED_SHARDS_LEVEL;
 use tonic::Status;
 
 use super::reconcile::placement_input;
@@ -43,7 +43,7 @@ pub async fn grow_to(state: &NodeState, total: u64) -> Result<(), Status> {
     if !(1..=SHARDS_MAX).contains(&total) {
         return Err(status::invalid("total", format!("is {total}, must be 1 to {SHARDS_MAX}")));
     }
-    check_supported(state, ADDED_SHARDS_LEVEL, "adding shards")?;
+    check_supported(state, Feature::AddedShards, "adding shards")?;
     let input = placement_input(state).ok_or_else(|| status::unavailable("the cluster is being founded"))?;
     let last = input.groups.keys().next_back().copied().unwrap_or(CATALOG);
     let founding = input.groups.values().filter(|row| !row.is_open()).count();

@@ -9,10 +9,10 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use futures::future::{join, join_all};
+use phalanx_levels::Feature;
 use phalanx_proto::raft::v1::{LoadRequest, LoadResponse, ShardLoad};
 use phalanx_state_machine::catalog::Catalog;
 use phalanx_state_machine::command::{BalanceAction, BalanceQueues, CommandKind, GroupRow};
-use phalanx_state_machine::feature_level::LIVE_MOVES_LEVEL;
 use phalanx_state_machine::ids::{NodeId, RaftGroupId};
 
 use crate::net::forward;
@@ -65,7 +65,7 @@ async fn run_as_leader(state: &NodeState, round: Duration) {
     loop {
         let queue_count = read_catalog(state, Catalog::queue_count);
         phalanx_raft::sleep_about(round + ROUND_PER_QUEUE * queue_count as u32).await;
-        if read_catalog(state, Catalog::level) < LIVE_MOVES_LEVEL {
+        if !Feature::LiveMoves.is_in(read_catalog(state, Catalog::level)) {
             continue;
         }
         let answers = ask_all(state, LoadRequest { measures: true }).await;

@@ -13,11 +13,11 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use futures::future::join_all;
+use phalanx_levels::LEVEL;
 use phalanx_proto::raft::v1::region_client::RegionClient;
 use phalanx_proto::raft::v1::{
     FollowRequest, FollowResponse, FollowedEntries, ReplicaPosition, WantedEntries,
 };
-use phalanx_state_machine::feature_level::LEVEL;
 use phalanx_state_machine::ids::NodeId;
 use tokio::sync::{Notify, Semaphore, oneshot};
 use tokio::task::JoinSet;

@@ -1,5 +1,7 @@
 //! Wall clocks that jump, and how machine time reacts.
 
+use phalanx_levels::Feature;
+
 use super::*;
 
 #[derive(Default)]
@@ -175,7 +177,7 @@ fn never_behind_an_applied_entry_and_never_back() {
 fn at_level_three(wall_ms: u64) -> (Arc<FakeClock>, Arc<TimeOfDay>, MachineClock) {
     let (fake, level, day) = (Arc::new(FakeClock::default()), FeatureLevel::default(), Arc::default());
     fake.set_wall(wall_ms);
-    level.raise_to(LEVEL_IN_BATCHES);
+    level.raise_to(Feature::LevelInBatches.level());
     let clock = MachineClock::new(fake.clone(), Arc::new(level), Arc::clone(&day));
     clock.adopt_wall(wall_ms, clock.monotonic());
     clock.begin_term();

@@ -1,7 +1,7 @@
 //! Tests of how the peers' responses are evaluated, and that waiting for them does not shift wall-clock
 //! times.
 
-use phalanx_state_machine::feature_level::LEVEL_IN_BATCHES;
+use phalanx_levels::Feature;
 use phalanx_state_machine::wall_clock::WallClock;
 use tokio::time::sleep;
 
@@ -91,7 +91,7 @@ async fn moved_ms(peers: &[Peer], replay: Duration) -> i64 {
     let group = SlowGroup { clock: Arc::default(), peers, replay };
     let level = Arc::new(FeatureLevel::default());
     let day = Arc::new(TimeOfDay::default());
-    level.raise_to(LEVEL_IN_BATCHES);
+    level.raise_to(Feature::LevelInBatches.level());
     day.update(group.clock.wall_ms(), group.clock.monotonic(), 0, 0);
     let clock = MachineClock::new(group.clock.clone(), level, day);
     clock.observe(1_000);

@@ -4,12 +4,12 @@
 //! had merely stored until then. The value of such a record is compact JSON in a form that never changes.
 
 use bytes::Bytes;
+use phalanx_levels::Feature;
 use prost::Message as _;
 
 use super::RecordRow;
 use crate::catalog::Catalog;
 use crate::catalog::rows::{HeaderRow, RowId};
-use crate::feature_level::KEY_RETENTION_LEVEL;
 use crate::reply::Rejection;
 
 const KIND: &str = "~gateway.kafka.topic";
@@ -31,7 +31,7 @@ impl Catalog {
     /// # Errors
     /// If older nodes would delete or reject records at this level.
     pub fn check_upgrade(&self, level: u32) -> Result<(), Rejection> {
-        if level != KEY_RETENTION_LEVEL || self.level() >= level {
+        if level != Feature::KeyRetention.level() || self.level() >= level {
             return Ok(());
         }
         let is_at_risk = |row: &&RecordRow| OldKafkaTopic::of(row).is_some_and(OldKafkaTopic::has_dormant);
@@ -50,7 +50,8 @@ impl Catalog {
     #[must_use]
     pub fn is_header_of_level_9(key: &[u8], value: &Bytes) -> bool {
         matches!(RowId::parse(key), Some(RowId::Header))
-            && HeaderRow::decode(value.clone()).is_ok_and(|header| header.level == KEY_RETENTION_LEVEL)
+            && HeaderRow::decode(value.clone())
+                .is_ok_and(|header| header.level == Feature::KeyRetention.level())
     }
 
     /// Rewrites the records so that they keep their meaning. Call this when the level rises from 9, because
@@ -76,7 +77,8 @@ impl RecordRow {
         // The gateway gives these topics their level, because their partitions change with it.
         let is_rewritten = topic.has_policy("compact") || topic.setting("retention.bytes").is_some();
         let members = topic.json.strip_suffix('}').filter(|_| topic.limits_timestamps() && !is_rewritten)?;
-        let value = Bytes::from(format!(r#"{members},"level":{KEY_RETENTION_LEVEL}}}"#));
+        let value =
+            Bytes::from(format!(r#"{members},"level":{needed}}}"#, needed = Feature::KeyRetention.level()));
         Some(Self { value, ..self.clone() }).filter(|row| row.check().is_ok())
     }
 }

@@ -1,10 +1,10 @@
 //! The rules cover every stored field, and defaults and limits are filled in.
 
+use phalanx_levels::LEVEL;
 use prost::Message as _;
 use prost::encoding::{message, string, uint64};
 
 use super::*;
-use crate::feature_level::LEVEL;
 
 /// For each stored field, settings that have only that one, and its number.
 fn samples() -> impl Iterator<Item = (u32, QueueSettings)> {

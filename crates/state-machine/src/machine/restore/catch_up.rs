@@ -6,9 +6,10 @@
 //!
 //! Invariant: a copy that was not proved equal is never opened.
 
+use phalanx_levels::Feature;
+
 use super::{Phase, RestoreState};
 use crate::command::CatchUp;
-use crate::feature_level::LIVE_MOVES_LEVEL;
 use crate::invariants::ensure;
 use crate::limits::PREPARED_MESSAGES_MAX;
 use crate::machine::{Changes, LoadError, Machine, invalid};
@@ -34,7 +35,7 @@ impl RestoreState {
 
 impl Machine {
     pub(in crate::machine) fn catch_up(&mut self, command: &CatchUp) -> Reply {
-        if self.level < LIVE_MOVES_LEVEL {
+        if !Feature::LiveMoves.is_in(self.level) {
             return Reply::Rejected(Rejection::Unsupported);
         }
         let Some(known) = self.restoring.as_mut().filter(|known| known.uids_above == command.migration_id)

@@ -5,13 +5,11 @@
 //! is known by a *number*. When its stream breaks, the consumer keeps its leases for a grace period
 //! (`resume_ms`). If it attaches again in time, the deliveries that it did not get are resent.
 
+use phalanx_levels::Feature;
+
 use super::grace::grace_end;
 use crate::books::EndReason;
 use crate::command::{Attach, Detach, SetWindow, TokenRange};
-use crate::feature_level::{
-    CONSUMER_PROGRESS_LEVEL, GATEWAY_OPTIONS_LEVEL, GROUP_WINDOW_LEVEL, RECEIVER_OPTIONS_LEVEL,
-    RESTARTS_LEVEL, RETIRED_CONSUMERS_LEVEL,
-};
 use crate::ids::{Id128, TimestampMs, Token};
 use crate::limits::{
     CONSUMERS_PER_QUEUE_MAX, IN_FLIGHT_TOKENS_MAX, RECEIVERS_PER_QUEUE_MAX, RESUME_MAX_MS, SETTLE_RANGES_MAX,
@@ -62,7 +60,7 @@ impl Queue {
         }
         self.expect_receipts(
             number,
-            attach.receipts && attach.keep_leases && context.level >= GROUP_WINDOW_LEVEL,
+            attach.receipts && attach.keep_leases && Feature::GroupWindow.is_in(context.level),
         );
         self.consumers.begin_credit(number, attach.credit);
         let held = expand_ranges(&attach.in_flight);
@@ -81,7 +79,7 @@ impl Queue {
         attach: &Attach,
     ) -> Result<u64, Rejection> {
         let Some(number) = self.consumers.number_of(attach.consumer) else {
-            let is_full = if context.level >= RECEIVER_OPTIONS_LEVEL {
+            let is_full = if Feature::ReceiverOptions.is_in(context.level) {
                 // Count streams separately, so that consumers without a stream cannot use up their limit.
                 self.consumers.attached_count() >= CONSUMERS_PER_QUEUE_MAX
                     || self.consumers.len() >= RECEIVERS_PER_QUEUE_MAX + CONSUMERS_PER_QUEUE_MAX
@@ -127,7 +125,7 @@ impl Queue {
     /// that stream delivered.
     fn last_possibly_seen(&self, number: u64, attach: &Attach, level: u32) -> Token {
         let previous = self.consumers.get(number).map_or(0, |consumer| consumer.incarnation);
-        match attach.progress.as_deref().filter(|_| level >= CONSUMER_PROGRESS_LEVEL) {
+        match attach.progress.as_deref().filter(|_| Feature::ConsumerProgress.is_in(level)) {
             Some(progress)
                 if (progress.first_incarnation.max(1)..=attach.incarnation).contains(&previous) =>
             {
@@ -174,7 +172,7 @@ impl Queue {
     /// Ends a stream. A clean detach returns the consumer's messages at once. Otherwise its grace period
     /// starts.
     pub(crate) fn detach(&mut self, context: &mut ApplyContext<'_>, detach: &Detach) -> Reply {
-        if detach.process_gone && context.level >= RESTARTS_LEVEL {
+        if detach.process_gone && Feature::Restarts.is_in(context.level) {
             self.return_leases_of_process(context, detach.consumer);
             return Reply::Done;
         }
@@ -279,7 +277,7 @@ impl Queue {
             Err(rejection) => return Reply::Rejected(rejection),
         };
         self.consumers.set_window(number, window.window_messages, window.window_bytes);
-        if window.retire && context.level >= RETIRED_CONSUMERS_LEVEL {
+        if window.retire && Feature::RetiredConsumers.is_in(context.level) {
             self.retire(number, context.now_ms);
         }
         self.assign(context);
@@ -308,17 +306,18 @@ impl Queue {
 
 /// The options of an attach. Those above the feature level are ignored, as older replicas ignore them.
 fn stream_options(attach: &Attach, level: u32) -> StreamOptions {
-    if level < GATEWAY_OPTIONS_LEVEL {
+    if !Feature::GatewayOptions.is_in(level) {
         return StreamOptions::default();
     }
     let Attach { exclusive, keep_leases, priority, selective, .. } = *attach;
-    let group_window = if level >= GROUP_WINDOW_LEVEL { attach.group_window } else { 0 };
-    let resume_min_ms = if level >= GROUP_WINDOW_LEVEL { attach.resume_min_ms.min(RESUME_MAX_MS) } else { 0 };
-    let retired = attach.retired && level >= RETIRED_CONSUMERS_LEVEL;
+    let group_window = if Feature::GroupWindow.is_in(level) { attach.group_window } else { 0 };
+    let resume_min_ms =
+        if Feature::GroupWindow.is_in(level) { attach.resume_min_ms.min(RESUME_MAX_MS) } else { 0 };
+    let retired = attach.retired && Feature::RetiredConsumers.is_in(level);
     StreamOptions {
         exclusive: exclusive && !retired,
         retired,
-        negative_priority: if level >= RETIRED_CONSUMERS_LEVEL { attach.negative_priority } else { 0 },
+        negative_priority: if Feature::RetiredConsumers.is_in(level) { attach.negative_priority } else { 0 },
         keep_leases,
         prioritized: priority > 0,
         selective,

@@ -4,9 +4,10 @@
 //! No lease is involved, so a message may leave from the middle of its ordering group, even while a consumer
 //! holds the group. The consumer keeps the group, and the other messages keep their order.
 
+use phalanx_levels::Feature;
+
 use crate::books::EndReason;
 use crate::command::{DeleteMessages, MoveMessages, QueueKind};
-use crate::feature_level::{BOOKS_LEVEL, EDITED_MOVES_LEVEL, SUBSCRIPTION_MOVES_LEVEL};
 use crate::ids::Sequence;
 use crate::limits::DELETE_MESSAGES_MAX;
 use crate::queue::store::messages::{PendingTransfer, Slot, SlotState};
@@ -25,7 +26,8 @@ impl Queue {
         }
         // Ignore the caller's reason below the feature level: older replicas would not add to their total of
         // acks.
-        let named = if context.level >= BOOKS_LEVEL { delete.end_reason() } else { EndReason::Unspecified };
+        let named =
+            if Feature::Books.is_in(context.level) { delete.end_reason() } else { EndReason::Unspecified };
         let mut removed = Vec::new();
         let mut leased = Vec::new();
         for &sequence in &delete.sequences {
@@ -57,7 +59,7 @@ impl Queue {
             match self.messages.get(sequence).map(|slot| slot.state) {
                 Some(SlotState::Leased) => leased.push(sequence),
                 Some(SlotState::Leaving) => {}
-                Some(state) if self.may_remove(state) || context.level >= SUBSCRIPTION_MOVES_LEVEL => {
+                Some(state) if self.may_remove(state) || Feature::SubscriptionMoves.is_in(context.level) => {
                     let target = command.target;
                     let left_ms = context.now_ms;
                     self.move_to_outbox(
@@ -83,7 +85,7 @@ impl Queue {
             let why = match self.messages.get(sequence).map(|slot| slot.state) {
                 Some(state) if self.may_remove(state) => continue,
                 Some(SlotState::Leased) => "is in flight",
-                _ if self.subscription().is_some() && level < EDITED_MOVES_LEVEL => {
+                _ if self.subscription().is_some() && !Feature::EditedMoves.is_in(level) => {
                     "is not parked in the subscription"
                 }
                 Some(SlotState::Leaving) => "is on its way to another queue",

@@ -6,9 +6,10 @@
 
 use std::collections::BTreeMap;
 
+use phalanx_levels::Feature;
+
 use crate::command::{NewMessage, Send};
 use crate::digest;
-use crate::feature_level::DEDUP_OPTIONS_LEVEL;
 use crate::ids::{Id128, Sequence, TimestampMs};
 use crate::queue::Queue;
 use crate::queue::store::idempotency::{IdRetention, Original};
@@ -51,7 +52,7 @@ impl DedupKey {
 impl Queue {
     pub(super) fn dedup_key(&self, id: Id128, message: &NewMessage, level: u32) -> DedupKey {
         let mut key = DedupKey { id, ..DedupKey::default() };
-        if level < DEDUP_OPTIONS_LEVEL {
+        if !Feature::DedupOptions.is_in(level) {
             return key;
         }
         for (name, value) in headers_of(&message.payload) {

@@ -11,9 +11,10 @@
 
 use std::collections::BTreeSet;
 
+use phalanx_levels::Feature;
+
 use crate::books::EndReason;
 use crate::command::{DeliveryOptions, DueMessage, NewMessage, Send};
-use crate::feature_level::ENQUEUE_DUE_LEVEL;
 use crate::ids::Sequence;
 use crate::limits::{ENQUEUE_MESSAGES_MAX, ENQUEUE_RETRY_MS};
 use crate::queue::topic::attributes::Attributes;
@@ -34,7 +35,7 @@ impl Queue {
     pub(in crate::queue) fn asks_to_enter_when_due(&self, message: &NewMessage, now: ApplyTime) -> bool {
         let Some(options) = message.options.as_deref() else { return false };
         (options.delay_ms.is_some() || options.deliver_at_ms != 0)
-            && now.level >= ENQUEUE_DUE_LEVEL
+            && Feature::EnqueueDue.is_in(now.level)
             && !self.is_compact()
             && self.waits_until(Some(options), now).is_some()
             && Attributes::of(&message.payload).is_ok_and(|all| all.header(ENQUEUE_WHEN_DUE).is_some())
@@ -124,7 +125,7 @@ impl Queue {
     /// limit, even if it was already due when it arrived.
     pub(in crate::queue) fn routed_ttl_ms(&self, attributes: &Attributes, level: u32) -> u64 {
         let is_capped = self.settings().message_ttl_ms != 0
-            && level >= ENQUEUE_DUE_LEVEL
+            && Feature::EnqueueDue.is_in(level)
             && attributes.header(ENQUEUE_WHEN_DUE).is_some();
         if is_capped { self.capped_ttl_ms(attributes.ttl_ms()) } else { attributes.ttl_ms() }
     }

@@ -8,9 +8,10 @@
 //! late ack says whether the message is gone, whatever removed it. So a retry gets the same result, and
 //! nothing has to be remembered.
 
+use phalanx_levels::Feature;
+
 use crate::books::EndReason;
 use crate::command::{LateAck, SettleAction, SettleItem};
-use crate::feature_level::{GATEWAY_OPTIONS_LEVEL, RECEIVER_OPTIONS_LEVEL, STANDBY_LEVEL};
 use crate::limits::LEASE_MAX_MS;
 use crate::promotion::TOKENS_PER_EPOCH;
 use crate::queue::store::messages::{Slot, SlotState};
@@ -29,8 +30,8 @@ impl Queue {
     ) -> SettleResult {
         let SettleOutcome { token, result } = ordinary;
         let first_level = match item.action() {
-            SettleAction::Ack => GATEWAY_OPTIONS_LEVEL,
-            SettleAction::Nack => RECEIVER_OPTIONS_LEVEL,
+            SettleAction::Ack => Feature::GatewayOptions.level(),
+            SettleAction::Nack => Feature::ReceiverOptions.level(),
             _ => return result,
         };
         let was_returned = matches!(result, SettleResult::LeaseOver | SettleResult::Nacked);
@@ -42,7 +43,8 @@ impl Queue {
         let leases = self.messages.leases();
         // After the promotion of a standby, sequences of the original region are reused too. Its tokens are
         // from an earlier epoch.
-        if context.level >= STANDBY_LEVEL && token / TOKENS_PER_EPOCH < leases.next_token() / TOKENS_PER_EPOCH
+        if Feature::Standby.is_in(context.level)
+            && token / TOKENS_PER_EPOCH < leases.next_token() / TOKENS_PER_EPOCH
         {
             return SettleResult::LeaseOver;
         }

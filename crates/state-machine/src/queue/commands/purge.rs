@@ -4,9 +4,10 @@
 //! memory in slices. Only a purge that must keep some messages removes the others one by one, a bounded
 //! number in each command.
 
+use phalanx_levels::Feature;
+
 use crate::books::EndReason;
 use crate::command::Purge;
-use crate::feature_level::GATEWAY_OPTIONS_LEVEL;
 use crate::ids::Sequence;
 use crate::limits::DELETE_MESSAGES_MAX;
 use crate::queue::collections::lazy::Lazy;
@@ -48,7 +49,7 @@ impl Queue {
         context: &mut ApplyContext<'_>,
         purge: Purge,
     ) -> (Reply, Option<DeferredFree>) {
-        let purge = if context.level < GATEWAY_OPTIONS_LEVEL { Purge::all(purge.uid) } else { purge };
+        let purge = if !Feature::GatewayOptions.is_in(context.level) { Purge::all(purge.uid) } else { purge };
         if purge.keep_in_flight && self.subscription().is_some() {
             let why = "a purge of a subscription cannot keep the messages in flight";
             return (Reply::Rejected(Rejection::Invalid(why.into())), None);

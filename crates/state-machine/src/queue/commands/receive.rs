@@ -10,9 +10,10 @@
 //! In this file, `number` is the consumer's number in the queue, and `None` stands for a consumer that the
 //! queue does not know yet.
 
+use phalanx_levels::Feature;
+
 use super::receive_parked::ReceiveSource;
 use crate::command::Receive;
-use crate::feature_level::RECEIVER_OPTIONS_LEVEL;
 use crate::ids::{Id128, Sequence, TimestampMs, Token};
 use crate::limits::{
     CONSUMERS_PER_QUEUE_MAX, RECEIVE_BYTES_MAX, RECEIVE_MESSAGES_MAX, RECEIVERS_PER_QUEUE_MAX,
@@ -263,7 +264,7 @@ impl Queue {
     pub(super) fn get_or_add_unary_consumer(&mut self, context: &ApplyContext<'_>, id: Id128) -> Option<u64> {
         let phase = ConsumerPhase::Unary(context.now_ms.saturating_add(self.settings().resume_ms));
         let Some(number) = self.consumers.number_of(id) else {
-            let has_more = context.level >= RECEIVER_OPTIONS_LEVEL;
+            let has_more = Feature::ReceiverOptions.is_in(context.level);
             let limit = if has_more { RECEIVERS_PER_QUEUE_MAX } else { CONSUMERS_PER_QUEUE_MAX };
             let has_free_slot = self.consumers.len() < limit;
             return has_free_slot.then(|| self.consumers.add(Consumer::new(id, phase)));

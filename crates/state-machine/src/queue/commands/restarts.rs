@@ -11,8 +11,9 @@
 
 use std::ops::Range;
 
+use phalanx_levels::Feature;
+
 use crate::command::{Detach, GroupMode};
-use crate::feature_level::RESTARTS_LEVEL;
 use crate::ids::{Id128, NodeId, QueueUid};
 use crate::limits::WINDOW_MESSAGES_MAX;
 use crate::queue::{ApplyContext, Queue};
@@ -83,7 +84,8 @@ impl Queue {
         let own = NodeProcess::of(id);
         let known = self.consumers.number_of(id).and_then(|number| self.consumers.get(number));
         let was_served = known.is_some_and(|consumer| consumer.last_token != 0);
-        if level < RESTARTS_LEVEL || was_served || self.has_competitor(id, |process| process == own) {
+        if !Feature::Restarts.is_in(level) || was_served || self.has_competitor(id, |process| process == own)
+        {
             return processes;
         }
         for claim in [Claim::Stream, Claim::Grace, Claim::Receive] {
@@ -173,7 +175,7 @@ impl Queue {
 /// The range of the consumer ids of all earlier processes of the same node; `None` for an ordinary id.
 #[inline]
 fn earlier_ids(id: Id128, level: u32) -> Option<Range<Id128>> {
-    (id.hi >> 32 == MARKER && level >= RESTARTS_LEVEL).then(|| {
+    (id.hi >> 32 == MARKER && Feature::Restarts.is_in(level)).then(|| {
         let first_of_node = Id128 { hi: id.hi & (u64::MAX << NODE_SHIFT), lo: 0 };
         let first_of_process = Id128 { hi: id.hi, lo: id.lo & (u64::MAX << SERIAL_BITS) };
         first_of_node..first_of_process
@@ -192,13 +194,13 @@ mod tests {
     fn only_earlier_processes_of_the_same_node_count_as_dead() {
         let now_ms = 1_800_000_000_000;
         let own = id(2, now_ms, 7);
-        let dead = earlier_ids(own, RESTARTS_LEVEL).unwrap();
+        let dead = earlier_ids(own, Feature::Restarts.level()).unwrap();
         assert!(dead.contains(&id(2, now_ms - 1, 9)) && dead.contains(&id(2, 0, 0)));
         let native = Id128 { hi: 2, lo: 7 };
         for live in [id(2, now_ms, 0), id(2, now_ms + 1, 0), id(1, now_ms - 1, 0), id(3, 0, 0), native] {
             assert!(!dead.contains(&live), "{live}");
         }
-        assert_eq!(earlier_ids(native, RESTARTS_LEVEL), None);
-        assert_eq!(earlier_ids(own, RESTARTS_LEVEL - 1), None);
+        assert_eq!(earlier_ids(native, Feature::Restarts.level()), None);
+        assert_eq!(earlier_ids(own, Feature::Restarts.level() - 1), None);
     }
 }

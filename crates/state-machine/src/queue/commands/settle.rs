@@ -7,12 +7,10 @@
 use std::collections::BTreeSet;
 use std::iter::Peekable;
 
+use phalanx_levels::Feature;
+
 use crate::books::EndReason;
 use crate::command::{AckOrder, GroupMode, LateAck, Settle, SettleAction, SettleItem, TokenRange};
-use crate::feature_level::{
-    ENDS_LEVEL, FAILED_PARKS_LEVEL, FORGETTING_LEVEL, GATEWAY_OPTIONS_LEVEL, GROUP_MODES_LEVEL, HOLDS_LEVEL,
-    LOST_BODIES_LEVEL,
-};
 use crate::ids::{TimestampMs, Token};
 use crate::limits::{
     LEASE_MAX_MS, REJECT_DETAILS_STORED_BYTES_MAX, SETTLE_ITEMS_MAX, SETTLE_OUTCOMES_MAX, SETTLE_RANGES_MAX,
@@ -58,7 +56,7 @@ impl Queue {
         context: &mut ApplyContext<'_>,
         settle: &Settle,
     ) -> Reply {
-        if let Err(rejection) = check_items(settle, context.level >= LOST_BODIES_LEVEL) {
+        if let Err(rejection) = check_items(settle, Feature::LostBodies.is_in(context.level)) {
             return Reply::Rejected(rejection);
         }
         let number = self.consumers.number_of(settle.consumer);
@@ -101,7 +99,7 @@ impl Queue {
                 self.settle_all(context, how, tokens.into_iter(), &mut outcomes);
             }
         }
-        if let Some(number) = number.filter(|_| context.level >= FORGETTING_LEVEL) {
+        if let Some(number) = number.filter(|_| Feature::Forgetting.is_in(context.level)) {
             self.consumers.mark_results(number, context.now_ms);
         }
         Reply::Settled { outcomes }
@@ -119,18 +117,19 @@ impl Queue {
         let number = self.consumers.number_of(settle.consumer);
         for item in &settle.items {
             let ends = [SettleAction::Ack, SettleAction::Reject].map(i32::from).contains(&item.action);
-            let returns =
-                level >= HOLDS_LEVEL && item.action() != SettleAction::Extend && item.group_state.is_none();
+            let returns = Feature::Holds.is_in(level)
+                && item.action() != SettleAction::Extend
+                && item.group_state.is_none();
             let single = item.tokens.iter().all(is_single) && item.up_to == 0;
             if !(ends || returns) || !single || self.binding_target().is_some() {
-                let text = if level >= HOLDS_LEVEL {
+                let text = if Feature::Holds.is_in(level) {
                     "a transaction settles single deliveries, and only an ack or a reject sets a state"
                 } else {
                     "a transaction acknowledges or rejects single deliveries"
                 };
                 return Err(Rejection::Invalid(text.into()));
             }
-            if level >= GROUP_MODES_LEVEL && item.ack_order() != AckOrder::Any {
+            if Feature::GroupModes.is_in(level) && item.ack_order() != AckOrder::Any {
                 return Err(Rejection::Invalid("the acks of a transaction have no ack_order".into()));
             }
             for TokenRange { first: token, .. } in &item.tokens {
@@ -276,7 +275,7 @@ impl Queue {
             SettleAction::Reject => {
                 self.end_and_reject(token, context.now_ms, context.level);
                 if let Some(details) = &item.reject_details
-                    && context.level >= GATEWAY_OPTIONS_LEVEL
+                    && Feature::GatewayOptions.is_in(context.level)
                     && details.len() <= REJECT_DETAILS_STORED_BYTES_MAX
                 {
                     self.messages.set_reject_details(sequence, details);
@@ -295,13 +294,13 @@ impl Queue {
                 self.end_and_return(context, token, ReturnReason::ConsumerClosed, Some(until_ms));
                 SettleResult::Nacked
             }
-            SettleAction::Defer if item.failed && context.level >= FAILED_PARKS_LEVEL => {
+            SettleAction::Defer if item.failed && Feature::FailedParks.is_in(context.level) => {
                 self.end_and_park_failed(token, context.now_ms);
                 SettleResult::Nacked
             }
             SettleAction::Defer => {
                 self.end_and_defer(token, context.now_ms, context.level);
-                if context.level < ENDS_LEVEL {
+                if !Feature::Ends.is_in(context.level) {
                     self.messages.replace_expiry(sequence, None);
                 }
                 SettleResult::Nacked

@@ -8,8 +8,9 @@
 //!
 //! A queue whose settings require order grants at most `KeepLeases`.
 
+use phalanx_levels::Feature;
+
 use crate::command::{GroupMode, QueueSettings, Receive};
-use crate::feature_level::GROUP_MODES_LEVEL;
 use crate::ids::{Sequence, Token};
 use crate::queue::Queue;
 use crate::queue::store::consumers::ConsumerPhase;
@@ -26,7 +27,7 @@ impl Queue {
         returns_last: bool,
         level: u32,
     ) {
-        if level < GROUP_MODES_LEVEL {
+        if !Feature::GroupModes.is_in(level) {
             return;
         }
         let mode = self.granted_mode(Some(number), wanted);
@@ -46,7 +47,7 @@ impl Queue {
     }
 
     pub(in crate::queue) fn mode_of_receive(&self, receive: &Receive, level: u32) -> GroupMode {
-        if level < GROUP_MODES_LEVEL {
+        if !Feature::GroupModes.is_in(level) {
             return GroupMode::Ordered;
         }
         self.receiver_mode(self.consumers.number_of(receive.consumer), receive.group_mode())

@@ -6,9 +6,10 @@
 //! later lease of the group, and the message is redelivered. Once the earlier messages have left, the ack
 //! takes effect.
 
+use phalanx_levels::Feature;
+
 use crate::books::EndReason;
 use crate::command::{AckOrder, SettleAction, SettleItem};
-use crate::feature_level::GROUP_MODES_LEVEL;
 use crate::ids::Token;
 use crate::limits::LEASE_MAX_MS;
 use crate::queue::store::messages::{Lease, LeaseRun, SlotState};
@@ -31,7 +32,7 @@ impl Queue {
         }
         let is_early = item.ack_order() != AckOrder::Any
             && item.action() == SettleAction::Ack
-            && context.level >= GROUP_MODES_LEVEL
+            && Feature::GroupModes.is_in(context.level)
             && self.messages.has_earlier_in_group(lease.sequence);
         if !is_early {
             return None;

@@ -4,8 +4,9 @@
 //! Each path also records the result for retried settles. When a message leaves its ordering group, the acks
 //! that waited for it take effect: see `ordered_acks`.
 
+use phalanx_levels::Feature;
+
 use crate::books::EndReason;
-use crate::feature_level::{FAILED_PARKS_LEVEL, GROUP_MODES_LEVEL, LAST_HOLDER_LEVEL, SUSPECTS_LEVEL};
 use crate::ids::{TimestampMs, Token};
 use crate::limits::YIELD_MAX_MS;
 use crate::queue::store::consumers::ConsumerPhase;
@@ -116,7 +117,8 @@ impl Queue {
         let lease = self.messages.move_leased_to_outbox(&mut self.consumers, token, end, transfer, level)?;
         self.finish_acks(waiting);
         self.totals.dead += u64::from(transfer.reason.is_dead_letter());
-        if let Some(holder) = self.consumers.get(lease.consumer).filter(|_| level >= LAST_HOLDER_LEVEL) {
+        if let Some(holder) = self.consumers.get(lease.consumer).filter(|_| Feature::LastHolder.is_in(level))
+        {
             self.messages.set_last_holder(&holder.name);
         }
         Some(lease)
@@ -150,7 +152,7 @@ impl Queue {
         }
         // The message may have crashed its consumer, or may only have waited in its window: see `suspects`.
         let is_loss = matches!(reason, ReturnReason::ConsumerLost | ReturnReason::Expired);
-        if is_loss && context.level >= SUSPECTS_LEVEL && !self.settings().count_all_deliveries {
+        if is_loss && Feature::Suspects.is_in(context.level) && !self.settings().count_all_deliveries {
             self.messages.record_loss(&mut self.consumers, token, reason);
         }
         let result = if by_holder { SettleResult::Nacked } else { SettleResult::LeaseOver };
@@ -217,7 +219,9 @@ impl Queue {
     /// Whether, with `dead_letter_at_receive`, the deliveries behind a failed one count as attempts too, as
     /// in SQS.
     pub(in crate::queue) fn counts_whole_batches(&self, level: u32) -> bool {
-        level >= GROUP_MODES_LEVEL && self.settings().batch_by_group && self.settings().count_all_deliveries
+        Feature::GroupModes.is_in(level)
+            && self.settings().batch_by_group
+            && self.settings().count_all_deliveries
     }
 
     /// Whether the messages behind a returned one stay delayed until their leases would have ended. A
@@ -266,5 +270,5 @@ impl Queue {
 
 /// The park reason that is stored for a deferred message at this feature level.
 fn deferral_at(level: u32) -> ParkReason {
-    if level >= FAILED_PARKS_LEVEL { ParkReason::Awaited } else { ParkReason::Deferred }
+    if Feature::FailedParks.is_in(level) { ParkReason::Awaited } else { ParkReason::Deferred }
 }

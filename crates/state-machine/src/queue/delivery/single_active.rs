@@ -7,9 +7,10 @@
 //! Consumers without a stream are served only while none is attached. With `shared_receives` they are always
 //! served, and their leases do not delay a takeover. Neither do the leases of a retired stream.
 
+use phalanx_levels::Feature;
+
 use super::group_modes::allows_owners;
 use crate::command::QueueSettings;
-use crate::feature_level::KEPT_PLACES_LEVEL;
 use crate::limits::PLACE_KEPT_MS;
 use crate::queue::store::consumers::{Consumer, ConsumerPhase};
 use crate::queue::{ApplyContext, Queue};
@@ -45,7 +46,7 @@ impl Queue {
             _ => false,
         };
         match self.consumers.get(number).filter(is_back_soon) {
-            Some(consumer) if context.level >= KEPT_PLACES_LEVEL => consumer.join_order,
+            Some(consumer) if Feature::KeptPlaces.is_in(context.level) => consumer.join_order,
             _ => self.consumers.next_join_order(),
         }
     }

@@ -9,8 +9,9 @@
 //! the work for the messages that it makes due. Their time to live starts when they are due. Until then, the
 //! stored expiry is the wall-clock time at which it would end.
 
+use phalanx_levels::Feature;
+
 use crate::command::{DeliveryOptions, NewMessage};
-use crate::feature_level::ENQUEUE_DUE_LEVEL;
 use crate::ids::{Sequence, TimestampMs};
 use crate::queue::Queue;
 use crate::queue::store::messages::{DueTime, Slot};
@@ -90,7 +91,7 @@ impl Queue {
     /// Whether a new message has a delay of its own, and the header that lets its group pass it.
     pub(in crate::queue) fn asks_to_be_overtaken(message: &NewMessage, level: u32) -> bool {
         let has_delay = |options: &DeliveryOptions| options.delay_ms.is_some() || options.deliver_at_ms != 0;
-        level >= ENQUEUE_DUE_LEVEL
+        Feature::EnqueueDue.is_in(level)
             && message.options.as_deref().is_some_and(has_delay)
             && Attributes::of(&message.payload).is_ok_and(|all| all.header(ALLOW_OVERTAKING).is_some())
     }

@@ -7,7 +7,8 @@
 //! With `expires_counts_sends`, sends count as use too, and so do delayed messages and the subscriptions of a
 //! topic. With `targets_by_name`, a queue that forwards is always in use.
 
-use crate::feature_level::{ENDS_LEVEL, ENQUEUE_DUE_LEVEL};
+use phalanx_levels::Feature;
+
 use crate::ids::TimestampMs;
 use crate::queue::Queue;
 use crate::rows::QueueRow;
@@ -70,7 +71,7 @@ impl Queue {
     pub(crate) fn must_record_use(&self, now_ms: TimestampMs, level: u32) -> bool {
         let expires_ms = self.settings().expires_ms;
         let step_ms = || match level {
-            ENDS_LEVEL.. => 1,
+            _ if Feature::Ends.is_in(level) => 1,
             _ if self.is_standalone() => (expires_ms / 4).min(USE_STEP_MAX_MS),
             _ => expires_ms / 4,
         };
@@ -83,12 +84,12 @@ impl Queue {
     /// recorded: otherwise the queue would expire too soon after the last of them.
     pub(crate) fn record_poll(&mut self, now_ms: TimestampMs, level: u32) {
         let step_ms = (self.settings().expires_ms / USE_STEPS).min(USE_STEP_MAX_MS);
-        self.record_use(if level >= ENDS_LEVEL { now_ms.saturating_add(step_ms) } else { now_ms });
+        self.record_use(if Feature::Ends.is_in(level) { now_ms.saturating_add(step_ms) } else { now_ms });
     }
 
     /// Keeps the queue alive for as long as a consumer whose stream the cluster has ended may reconnect.
     pub(in crate::queue) fn keep_for_resume(&mut self, number: u64, now_ms: TimestampMs, level: u32) {
-        if level >= ENDS_LEVEL {
+        if Feature::Ends.is_in(level) {
             let missing_ms = self.resume_ms_of(number).saturating_sub(self.settings().expires_ms);
             self.record_use(now_ms.saturating_add(missing_ms));
         }
@@ -118,7 +119,8 @@ impl Queue {
     /// Marks the queue as expired if its time is over.
     pub(in crate::queue) fn expire_if_idle(&mut self, now: ApplyTime) {
         // The timer does not know the feature level, so a topic with scheduled messages starts it again.
-        if now.level >= ENQUEUE_DUE_LEVEL && self.topic().is_some() && self.messages.delayed().len() > 0 {
+        if Feature::EnqueueDue.is_in(now.level) && self.topic().is_some() && self.messages.delayed().len() > 0
+        {
             self.record_send(now.ms);
         }
         if self.idle_expiry_due_ms().is_some_and(|due_ms| due_ms <= now.ms) {

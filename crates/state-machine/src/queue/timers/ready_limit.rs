@@ -3,7 +3,8 @@
 //! They are the length limits of RabbitMQ: consumers are served before anything is evicted, and the head
 //! of the queue goes first. Messages that return to a full queue make the sweep due at once.
 
-use crate::feature_level::EVICTION_BY_ARRIVAL_LEVEL;
+use phalanx_levels::Feature;
+
 use crate::ids::Sequence;
 use crate::limits::DROPS_PER_COMMAND_MAX;
 use crate::queue::store::messages::SlotState;
@@ -90,7 +91,7 @@ impl Queue {
         // The backlog of a held group is offered to nobody else, and would push out all newer messages.
         let has_groups = self.settings().strict || self.messages.groups().count() > 0;
         let mut oldest = has_groups.then_some(0);
-        let is_by_arrival = new_count > 1 && !has_groups && context.level >= EVICTION_BY_ARRIVAL_LEVEL;
+        let is_by_arrival = new_count > 1 && !has_groups && Feature::EvictionByArrival.is_in(context.level);
         let evicted = if is_by_arrival { self.evict_by_arrival(new_count, context.now()) } else { 0 };
         let (mut surplus, mut surplus_bytes) = self.ready_surplus();
         for _ in evicted..DROPS_PER_COMMAND_MAX {

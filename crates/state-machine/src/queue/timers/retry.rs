@@ -8,9 +8,11 @@
 //! A redriven message counts as overtaken, because its group has moved on: see `store::messages::overtaken`.
 //! No timer expires a parked or redriven message.
 
+use phalanx_levels::Feature;
+
 use crate::command::{Backoff, Growth, Redrive};
 use crate::digest;
-use crate::feature_level::{SUSPECTS_LEVEL, redrive_leaves_deferred};
+use crate::feature_level::redrive_leaves_deferred;
 use crate::ids::{QueueUid, Sequence, TimestampMs, Token};
 use crate::limits::{DELIVERIES_DEFAULT, LEASE_MAX_MS, REDRIVE_MESSAGES_MAX};
 use crate::queue::store::messages::Slot;
@@ -109,7 +111,7 @@ impl Queue {
         } else {
             redrive.sequences.clone()
         };
-        let marks_redriven = context.level >= SUSPECTS_LEVEL;
+        let marks_redriven = Feature::Suspects.is_in(context.level);
         let is_fair = self.is_fair();
         let mut count = 0;
         for sequence in chosen {

@@ -3,13 +3,13 @@
 //! One entry must not visit millions of messages, so a revision has a cursor, and each sweep continues it. No
 //! timer of the queue fires meanwhile, because the revision may be about to move that timer.
 
+use phalanx_levels::Feature;
 use prost::Message as _;
 
 use super::delay::shift_expiry;
 use super::ttl::{expiry_under, fixes_open_expiries};
 use crate::command::QueueSettings;
 use crate::digest;
-use crate::feature_level::ENDS_LEVEL;
 use crate::ids::{Sequence, TimestampMs};
 use crate::invariants::ensure;
 use crate::limits::{DUE_PER_ENTRY_MAX, REVISIONS_MAX};
@@ -51,7 +51,7 @@ impl Queue {
         now_ms: TimestampMs,
         level: u32,
     ) {
-        if level < ENDS_LEVEL || self.topic().is_some() {
+        if !Feature::Ends.is_in(level) || self.topic().is_some() {
             return;
         }
         let Some(revision) = self.revision_after(before, now_ms) else { return };

@@ -1,8 +1,9 @@
 //! `Append`: publishes a batch of records, or the marker of a transaction.
 
+use phalanx_levels::Feature;
+
 use super::record_log::{RecordLog, invalid};
 use crate::command::{AppendBatch, IfLatest, Marker, MessageRecords};
-use crate::feature_level::{IGNORED_LIMITS_LEVEL, KEY_RETENTION_LEVEL, LOG_TRANSACTIONS_LEVEL};
 use crate::ids::{Sequence, TimestampMs};
 use crate::limits::{
     BATCH_RECORDS_END, BODY_BYTES_MAX, CONTINUATION_WAIT_MS, COUNTER_END, MESSAGE_RECORDS_MAX,
@@ -55,7 +56,7 @@ impl Queue {
             return Ok(repeated);
         }
         let is_marker = batch.marker() != Marker::None;
-        let mut plan = if is_marker || batch.ignores_limits && context.level >= IGNORED_LIMITS_LEVEL {
+        let mut plan = if is_marker || batch.ignores_limits && Feature::IgnoredLimits.is_in(context.level) {
             self.check_append(batch, record_count, BODY_BYTES_MAX)?;
             self.plan_ignoring_limits(&batch.send, context.now())?
         } else {
@@ -69,7 +70,7 @@ impl Queue {
         if is_marker {
             plan.routes = Routes { sequences: plan.routes.sequences, ..Routes::default() };
         }
-        if context.level >= KEY_RETENTION_LEVEL && self.is_compact() {
+        if Feature::KeyRetention.is_in(context.level) && self.is_compact() {
             plan.routes.tombstones = self.tombstones_of(batch, &plan.routes.tombstones);
         }
         let first_offset = self.log_bounds().end_offset;
@@ -129,7 +130,7 @@ impl Queue {
             (None, _) => {}
         }
         if batch.needs_transactions_level() {
-            log.row.level = LOG_TRANSACTIONS_LEVEL;
+            log.row.level = Feature::LogTransactions.level();
         }
         log.row.continued_by = batch.producer.filter(|_| batch.is_continued).map(|producer| producer.id);
         span.extra_before = log.row.extra_records;

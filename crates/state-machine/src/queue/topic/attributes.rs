@@ -7,11 +7,11 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use phalanx_filter::{Fields, MessageCopy};
+use phalanx_levels::Feature;
 use prost::Message as _;
 use prost::encoding::{DecodeContext, decode_key, decode_varint, skip_field};
 
 use crate::command::HeaderChanges;
-use crate::feature_level::LONG_NUMBERS_LEVEL;
 use crate::ids::{Sequence, TimestampMs};
 use crate::reply::Rejection;
 
@@ -96,7 +96,7 @@ impl Attributes {
 
     /// Like [`Self::for_filter`], where all replicas must come to the same result.
     pub(super) fn for_routing(&self, fields: &Fields, level: u32) -> phalanx_filter::Attributes<'_> {
-        self.for_filter(fields).with_legacy_limits(level < LONG_NUMBERS_LEVEL)
+        self.for_filter(fields).with_legacy_limits(!Feature::LongNumbers.is_in(level))
     }
 
     /// The payload of a changed copy. `original` is the payload with these attributes, and the parts that

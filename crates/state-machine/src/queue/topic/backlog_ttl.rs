@@ -4,9 +4,10 @@
 //! of them was published. While it is idle it pulls one message ahead, and that message's expiry serves as
 //! its timer.
 
+use phalanx_levels::Feature;
+
 use crate::command::QueueSettings;
 use crate::digest::{self, words_if_used};
-use crate::feature_level::ENDS_LEVEL;
 use crate::ids::{Sequence, TimestampMs};
 use crate::invariants::ensure;
 use crate::limits::{EARLIER_TTLS_MAX, PULLS_PER_COMMAND_MAX};
@@ -68,7 +69,7 @@ impl Queue {
     pub(super) fn keep_backlog_ttl(&mut self, topic: &Self, after: &QueueSettings, level: u32) {
         let before = self.settings();
         let ends_retroactive = before.ttl_retroactive && !after.ttl_retroactive;
-        if level < ENDS_LEVEL || (before.ttl_ms == after.ttl_ms && !ends_retroactive) {
+        if !Feature::Ends.is_in(level) || (before.ttl_ms == after.ttl_ms && !ends_retroactive) {
             return;
         }
         // What was published under `ttl_retroactive` follows later changes, unless this one fixes it.
@@ -133,7 +134,7 @@ impl Queue {
 
     fn needs_timer(&self, context: &ApplyContext<'_>) -> bool {
         let next_expiry = |topic: &Self| self.expiry_in_backlog(topic, self.next_waiting(topic)?);
-        context.level >= ENDS_LEVEL
+        Feature::Ends.is_in(context.level)
             && self.messages.leases().len() == 0
             && !self.needs_pull()
             && self.first_expiry().is_none()

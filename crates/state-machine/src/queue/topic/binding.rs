@@ -9,10 +9,10 @@
 //! messages that the target has.
 
 use phalanx_canary::Canary;
+use phalanx_levels::Feature;
 
 use crate::books::EndReason;
 use crate::command::{DeliveryOptions, NewMessage, Send, Transfer, TransferMessage, TransferTimes};
-use crate::feature_level::TRANSACTION_TARGETS_LEVEL;
 use crate::ids::{QueueUid, Sequence};
 use crate::limits::{
     BODY_BYTES_MAX, DEAD_LETTER_HEADERS_BYTES_MAX, DROPS_PER_COMMAND_MAX, GROUP_KEY_BYTES_MAX, MessageLimits,
@@ -367,7 +367,7 @@ fn new_messages(messages: &[TransferMessage], now: ApplyTime) -> Vec<NewMessage>
         group: message.group.clone(),
         dedup_hash: message
             .dedup_hash
-            .filter(|id| now.level >= TRANSACTION_TARGETS_LEVEL && (id.hi, id.lo) != (0, 0)),
+            .filter(|id| Feature::TransactionTargets.is_in(now.level) && (id.hi, id.lo) != (0, 0)),
         options: delivery_options(message, now),
     };
     messages.iter().map(new).collect()

@@ -11,12 +11,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use phalanx_filter::{ActionLimits, Fields, MessageCopy};
+use phalanx_levels::Feature;
 
 use super::attributes::Attributes;
 use super::{Routes, Topic};
 use crate::command::{DeliveryOptions, NewMessage, Send};
 use crate::digest;
-use crate::feature_level::ENQUEUE_DUE_LEVEL;
 use crate::ids::{QueueUid, Sequence};
 use crate::invariants::ensure;
 use crate::limits::{COPY_BYTES_MAX, COPY_STEPS_MAX, MessageLimits};
@@ -259,7 +259,7 @@ impl Queue {
     /// copy that an action has delayed can be scheduled itself.
     pub(super) fn schedule_copies(&self, routes: &mut Routes, now: ApplyTime) {
         let PlannedCopies { messages, origins, .. } = std::mem::take(&mut routes.copies);
-        let may_schedule = self.settings().keep_scheduled && now.level >= ENQUEUE_DUE_LEVEL;
+        let may_schedule = self.settings().keep_scheduled && Feature::EnqueueDue.is_in(now.level);
         for (message, origin) in messages.into_iter().zip(origins) {
             if routes.is_scheduled(origin.original) {
                 continue;

@@ -5,8 +5,9 @@
 //! subscription needs them, and only they count towards the topic's length and bytes. The tail has its own
 //! bounds, and makes a topic reject a publish only if those are the highest possible.
 
+use phalanx_levels::Feature;
+
 use super::Topic;
-use crate::feature_level::FULL_RETENTION_LEVEL;
 use crate::ids::{Sequence, TimestampMs};
 use crate::limits::{
     BYTES_MAX, LENGTH_MAX, RETAIN_STEP_MS, RETAINED_FULL_BYTES, RETAINED_FULL_MESSAGES, TRIM_PER_ENTRY_MAX,
@@ -75,7 +76,7 @@ impl Queue {
         let count = topic.retained.count;
         let bytes = topic.retained.bytes + topic.head_size().bytes;
         let is_full = count >= RETAINED_FULL_MESSAGES || bytes >= RETAINED_FULL_BYTES;
-        if is_full && level >= FULL_RETENTION_LEVEL && self.has_no_chosen_bound(count) {
+        if is_full && Feature::FullRetention.is_in(level) && self.has_no_chosen_bound(count) {
             let text = format!("{count} messages of {bytes} bytes are retained: lower the retention");
             return Err(Rejection::QueueFull(text));
         }

@@ -9,6 +9,8 @@
 
 use std::collections::BTreeMap;
 
+use phalanx_levels::Feature;
+
 use super::backlog_ttl::BacklogTtl;
 use super::chunk_masks;
 use super::matches::Matches;
@@ -16,7 +18,6 @@ use crate::books::EndReason;
 use crate::catalog::is_standalone_name;
 use crate::command::{PutQueue, Source};
 use crate::digest;
-use crate::feature_level::ENDS_LEVEL;
 use crate::ids::{QueueUid, Sequence, TimestampMs};
 use crate::limits::PULLS_PER_COMMAND_MAX;
 use crate::queue::ApplyContext;
@@ -339,8 +340,11 @@ impl Queue {
         source: &Source,
     ) -> Reply {
         // The catalog's upgrade can arrive before this shard's leader has heard of the new level.
-        let level =
-            if fixes_open_expiries(self.settings(), &put.settings) { level.max(ENDS_LEVEL) } else { level };
+        let level = if fixes_open_expiries(self.settings(), &put.settings) {
+            level.max(Feature::Ends.level())
+        } else {
+            level
+        };
         if put.version > self.version() {
             self.change_source(topic, source);
             if let Err(rejection) = topic.add_subscription(self.uid(), source, self.cursor()) {

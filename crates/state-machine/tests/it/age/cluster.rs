@@ -1,12 +1,12 @@
 //! A catalog and two shards on one node, with their checkpoints, the work of their leaders, and one clock.
 
+use phalanx_levels::Feature;
 use phalanx_state_machine::books::DELETED_BOOKS_KEPT_MS;
 use phalanx_state_machine::catalog::{Catalog, QueueEntry, QueueState};
 use phalanx_state_machine::command::{
     CommandKind, CreateQueue, DeleteQueue, DropQueue, Forget, Inbox, PutQueue, RaiseLevel, Tick, Transfer,
     TransferMessage, Transferred,
 };
-use phalanx_state_machine::feature_level::FORGETTING_LEVEL;
 use phalanx_state_machine::ids::{Id128, QueueUid};
 use phalanx_state_machine::invariants;
 use phalanx_state_machine::limits::first_token;
@@ -174,7 +174,7 @@ impl Cluster {
         let mut has_forgotten = false;
         for shard in &mut self.groups[SHARDS] {
             shard.memory_bytes_max = share.room_bytes();
-            if share.level >= FORGETTING_LEVEL && shard.machine.has_forgettable(forget, shard.now_ms) {
+            if Feature::Forgetting.is_in(share.level) && shard.machine.has_forgettable(forget, shard.now_ms) {
                 assert_eq!(shard.one(CommandKind::Forget(forget)), Reply::Done);
                 has_forgotten = true;
             }

@@ -1,11 +1,11 @@
 //! What a shard forgets and what it keeps, and the limits that only an old or a large cluster reaches.
 
+use phalanx_levels::Feature;
 use phalanx_state_machine::command::{
     AppendBatch, Attach, CommandKind, DropQueue, Forget, HandOver, HandOverStep, HeldState, Hold, HoldAction,
     Marker, NewMessage, PutQueue, PutSchedule, QueueKind, Receive, Send, Settle, SettleAction, SettleItem,
     Tick, TokenRange, Transaction,
 };
-use phalanx_state_machine::feature_level::FORGETTING_LEVEL;
 use phalanx_state_machine::invariants;
 use phalanx_state_machine::limits::{
     CONTINUATION_WAIT_MS, SETTLE_RESULTS_KEPT_MS, TOMBSTONE_KEPT_MIN_MS, TOMBSTONES_MAX,
@@ -71,7 +71,7 @@ fn has_tombstone(driver: &Driver, uid: u64) -> bool {
 
 #[test]
 fn only_idle_producers_are_forgotten_and_they_are_told_so() {
-    let mut driver = shard(FORGETTING_LEVEL);
+    let mut driver = shard(Feature::Forgetting.level());
     for producer in [1, 2] {
         driver.apply(vec![produce(QUEUE, id(producer), 1), append(TOPIC, batch(producer, 0))]);
         driver.now_ms += IDLE_MS / 2;
@@ -87,7 +87,7 @@ fn only_idle_producers_are_forgotten_and_they_are_told_so() {
 
 #[test]
 fn below_its_level_nothing_is_forgotten() {
-    let mut driver = shard(FORGETTING_LEVEL - 1);
+    let mut driver = shard(Feature::Forgetting.level() - 1);
     driver.one(produce(QUEUE, id(1), 1));
     driver.now_ms += IDLE_MS;
     let forget = CommandKind::Forget(Forget { producer_idle_ms: 1, deleted_kept_ms: 1 });
@@ -97,7 +97,7 @@ fn below_its_level_nothing_is_forgotten() {
 
 #[test]
 fn a_producer_stays_while_its_transaction_is_open_and_so_does_that_of_a_gateway() {
-    let mut driver = shard(FORGETTING_LEVEL);
+    let mut driver = shard(Feature::Forgetting.level());
     let records = AppendBatch { transaction: 1, ..batch(1, 0) };
     driver.apply(vec![append(TOPIC, records.clone()), append(JOURNAL, batch(1, 0))]);
     forget_after(&mut driver, 10 * IDLE_MS);
@@ -110,7 +110,7 @@ fn a_producer_stays_while_its_transaction_is_open_and_so_does_that_of_a_gateway(
 
 #[test]
 fn the_wait_for_the_next_part_of_a_batch_keeps_its_length() {
-    let mut driver = shard(FORGETTING_LEVEL);
+    let mut driver = shard(Feature::Forgetting.level());
     driver.one(append(TOPIC, AppendBatch { transaction: 1, is_continued: true, ..batch(1, 0) }));
     driver.now_ms += CONTINUATION_WAIT_MS - 1;
     driver.one(CommandKind::Forget(Forget { producer_idle_ms: IDLE_MS, deleted_kept_ms: 0 }));
@@ -121,7 +121,7 @@ fn the_wait_for_the_next_part_of_a_batch_keeps_its_length() {
 
 #[test]
 fn books_go_at_their_time_and_the_tombstone_outlasts_any_late_command() {
-    let mut driver = shard(FORGETTING_LEVEL);
+    let mut driver = shard(Feature::Forgetting.level());
     driver.apply(vec![produce(QUEUE, id(1), 1), drop_queue(QUEUE)]);
     forget_after(&mut driver, IDLE_MS - 1);
     assert!(driver.machine.books(QUEUE, driver.now_ms).is_some());
@@ -135,7 +135,7 @@ fn books_go_at_their_time_and_the_tombstone_outlasts_any_late_command() {
 
 #[test]
 fn a_clock_that_is_set_forwards_destroys_no_books() {
-    let mut driver = shard(FORGETTING_LEVEL);
+    let mut driver = shard(Feature::Forgetting.level());
     driver.apply(vec![produce(QUEUE, id(1), 1), drop_queue(QUEUE)]);
     let forget = CommandKind::Forget(Forget { producer_idle_ms: 0, deleted_kept_ms: IDLE_MS });
     let mut ahead = entry(driver.index + 1, driver.now_ms, vec![forget]);
@@ -146,9 +146,9 @@ fn a_clock_that_is_set_forwards_destroys_no_books() {
 
 #[test]
 fn a_queue_that_has_outlived_all_tombstones_gets_one_and_older_ones_go_with_it() {
-    let mut driver = shard(FORGETTING_LEVEL - 1);
+    let mut driver = shard(Feature::Forgetting.level() - 1);
     driver.apply((100..).take(TOMBSTONES_MAX).map(drop_queue).collect());
-    driver.level = FORGETTING_LEVEL;
+    driver.level = Feature::Forgetting.level();
     driver.one(drop_queue(QUEUE));
     let mut rows = Rows::default();
     rows.checkpoint(&mut driver.machine, true);
@@ -168,7 +168,8 @@ fn a_queue_that_has_outlived_all_tombstones_gets_one_and_older_ones_go_with_it()
 #[test]
 fn small_group_states_and_schedules_count_against_the_node() {
     let payload = bytes::Bytes::from(vec![0; 10_000]);
-    for (level, is_bounded) in [(FORGETTING_LEVEL - 1, false), (FORGETTING_LEVEL, true)] {
+    for (level, is_bounded) in [(Feature::Forgetting.level() - 1, false), (Feature::Forgetting.level(), true)]
+    {
         let mut driver = Driver { memory_bytes_max: 15_000, ..shard(level) };
         for number in [1, 2] {
             let consumer = id(number);
@@ -195,7 +196,7 @@ fn small_group_states_and_schedules_count_against_the_node() {
 
 #[test]
 fn the_settle_results_of_a_lasting_consumer_count_against_the_node_and_expire() {
-    for (level, expires) in [(FORGETTING_LEVEL - 1, false), (FORGETTING_LEVEL, true)] {
+    for (level, expires) in [(Feature::Forgetting.level() - 1, false), (Feature::Forgetting.level(), true)] {
         let mut driver = shard(level);
         let consumer = id(1);
         let attach = Attach {
@@ -248,7 +249,7 @@ fn the_settle_results_of_a_lasting_consumer_count_against_the_node_and_expire() 
 
 #[test]
 fn an_empty_receive_needs_no_entry_although_the_shard_has_once_had_a_move() {
-    let mut driver = shard(FORGETTING_LEVEL);
+    let mut driver = shard(Feature::Forgetting.level());
     let receive =
         Receive { uid: QUEUE, consumer: id(1), request: id(2), messages_max: 1, ..Receive::default() };
     for (step, is_served) in [(HandOverStep::Close, false), (HandOverStep::Reopen, true)] {

@@ -13,8 +13,8 @@ mod forgetting;
 mod sources;
 mod visitors;
 
+use phalanx_levels::{Feature, LEVEL};
 use phalanx_state_machine::command::{CommandKind, Purge};
-use phalanx_state_machine::feature_level::{FORGETTING_LEVEL, LEVEL};
 use phalanx_state_machine::limits::{PRODUCER_IDLE_MS, PRODUCER_RETRY_MS, RECORD_DELETIONS_MAX};
 use phalanx_state_machine::reply::{Rejection, Reply};
 
@@ -124,7 +124,7 @@ fn each_planted_bug_is_caught() {
 
 #[test]
 fn a_bloated_cluster_heals_at_the_upgrade_and_takes_sends_before_and_meanwhile() {
-    let mut cluster = Cluster::new(FORGETTING_LEVEL - 1);
+    let mut cluster = Cluster::new(Feature::Forgetting.level() - 1);
     let residents = Residents::create(&mut cluster);
     let young = cluster.footprint();
     run_jobs(&mut cluster, &residents);
@@ -136,7 +136,7 @@ fn a_bloated_cluster_heals_at_the_upgrade_and_takes_sends_before_and_meanwhile()
         cluster.call(CommandKind::Purge(Purge::all(residents.archive)));
     };
     send_many(&mut cluster);
-    cluster.raise_level(FORGETTING_LEVEL);
+    cluster.raise_level(Feature::Forgetting.level());
     send_many(&mut cluster);
     assert!(cluster.used().total_bytes() > 2 * SHARE_BYTES, "the sends came too late to show anything");
     is_within_its_share(&mut cluster, young);

@@ -2,8 +2,8 @@
 
 use HoldAction::{Acquire, Release, Renew};
 use SettleAction::{Ack, Extend, Nack};
+use phalanx_levels::Feature;
 use phalanx_state_machine::command::{HeldState, PullWaiting};
-use phalanx_state_machine::feature_level::{HOLDS_LEVEL, MESSAGE_LIMITS_LEVEL};
 use phalanx_state_machine::limits::{HELD_STATE_BYTES_MAX, PULLS_PER_COMMAND_MAX};
 use phalanx_state_machine::restore::Translator;
 
@@ -90,7 +90,7 @@ fn only_a_live_holder_sets_the_state_and_a_late_copy_does_not_undo_a_later_one()
 #[test]
 fn a_state_that_older_nodes_cannot_load_needs_the_feature_level() {
     const OLDER_BYTES_MAX: usize = 256 * 1024;
-    let mut world = World::at_level(MESSAGE_LIMITS_LEVEL - 1, false, QueueSettings::default());
+    let mut world = World::at_level(Feature::MessageLimits.level() - 1, false, QueueSettings::default());
     world.acquire(ANN, "a");
     world.transact(state(ANN, vec![1; OLDER_BYTES_MAX])).unwrap();
     assert!(is_invalid(world.transact(state(ANN, vec![1; OLDER_BYTES_MAX + 1]))));
@@ -185,7 +185,7 @@ fn holds_need_groups_and_their_feature_level() {
         world.receive_as(ANN, Receive::default()).unwrap();
         assert_eq!(sequences(&world.receive(BOB)), [2]);
     }
-    let mut driver = Driver { level: HOLDS_LEVEL - 1, ..Driver::new(SHARD) };
+    let mut driver = Driver { level: Feature::Holds.level() - 1, ..Driver::new(SHARD) };
     assert_eq!(driver.one(CommandKind::Hold(Hold::default())), Reply::Rejected(Rejection::Unsupported));
 }
 
@@ -198,7 +198,7 @@ fn a_restore_keeps_the_state_ends_the_hold_and_needs_the_feature_level() {
         let first = world.receive(ANN)[0].token;
         world.settle(ANN, item(Nack, first)).unwrap();
         world.rows.checkpoint(&mut world.replica, true);
-        let mut older = Translator::new(UIDS_ABOVE).for_level(HOLDS_LEVEL - 1);
+        let mut older = Translator::new(UIDS_ABOVE).for_level(Feature::Holds.level() - 1);
         let mut refusals = world.rows.rows.iter().filter_map(|(key, value)| older.row(key, value).err());
         assert!(refusals.any(|refusal| refusal.0.contains("held groups")));
 

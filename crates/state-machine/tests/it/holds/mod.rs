@@ -18,11 +18,11 @@ mod returns;
 mod selectors;
 
 use bytes::Bytes;
+use phalanx_levels::LEVEL;
 use phalanx_state_machine::command::{
     CommandKind, DeleteMessages, DeliveryOptions, Hold, HoldAction, NewMessage, PutQueue, QueueKind,
     QueueSettings, Receive, Send, Settle, SettleAction, SettleItem, Source, Tick, TokenRange, Transaction,
 };
-use phalanx_state_machine::feature_level::LEVEL;
 use phalanx_state_machine::ids::{Sequence, Token};
 use phalanx_state_machine::invariants;
 use phalanx_state_machine::machine::{Machine, MachineKind, PeekQuery, PeekedMessage};

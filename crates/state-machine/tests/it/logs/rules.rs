@@ -1,10 +1,10 @@
 //! What the histories do not reach: feature levels, limits, numbers that wrap, and long times.
 
+use phalanx_levels::Feature;
 use phalanx_state_machine::command::{
     Append, AppendBatch, CommandKind, ProducerSequence, PutQueue, QueueSettings, Receive, Send, Tick,
     TrimTopic,
 };
-use phalanx_state_machine::feature_level::{IGNORED_LIMITS_LEVEL, OFFSETS_LEVEL};
 use phalanx_state_machine::invariants;
 use phalanx_state_machine::limits::{
     APPEND_BATCHES_MAX, BYTES_MAX, FORGET_STEP_MS, LENGTH_MAX, MESSAGE_RECORDS_MAX, PRODUCER_IDLE_MS,
@@ -47,7 +47,7 @@ fn trim(before: u64) -> CommandKind {
 
 #[test]
 fn below_their_level_the_commands_do_what_they_do_on_older_replicas() {
-    let new = || Driver { level: OFFSETS_LEVEL - 1, ..Driver::new(KIND) };
+    let new = || Driver { level: Feature::Offsets.level() - 1, ..Driver::new(KIND) };
     let (mut driver, mut older) = (new(), new());
     let replies = driver.apply(vec![put_topic(1, retained()), command(vec![batch(&[3])]), trim(0)]).replies;
     assert_eq!(replies[1..], vec![Reply::Rejected(Rejection::Unsupported); 2]);
@@ -58,7 +58,8 @@ fn below_their_level_the_commands_do_what_they_do_on_older_replicas() {
 #[test]
 fn a_backup_with_offsets_is_refused_by_a_cluster_that_would_lose_them() {
     let is_restored = |driver: &mut Driver| {
-        let (mut rows, mut translator) = (Rows::default(), Translator::new(100).for_level(OFFSETS_LEVEL - 1));
+        let (mut rows, mut translator) =
+            (Rows::default(), Translator::new(100).for_level(Feature::Offsets.level() - 1));
         rows.checkpoint(&mut driver.machine, true);
         rows.rows.iter().all(|(key, value)| translator.row(key, value).is_ok())
     };
@@ -212,12 +213,12 @@ fn an_append_beyond_its_limits_or_to_a_queue_does_nothing() {
 
 #[test]
 fn a_batch_ignores_the_limits_of_its_topic_only_from_its_level_on() {
-    for level in [IGNORED_LIMITS_LEVEL - 1, IGNORED_LIMITS_LEVEL] {
+    for level in [Feature::IgnoredLimits.level() - 1, Feature::IgnoredLimits.level()] {
         let mut driver = Driver { level, ..Driver::new(KIND) };
         let settings = QueueSettings { length_max: 2, body_bytes_max: 10, ..QueueSettings::default() };
         driver.apply(vec![put_topic(1, settings), put_subscription(2, TOPIC)]);
         let promised = AppendBatch { ignores_limits: true, largest_body_bytes: 11, ..batch(&[1, 1, 1]) };
-        let is_known = level == IGNORED_LIMITS_LEVEL;
+        let is_known = level == Feature::IgnoredLimits.level();
         assert_eq!(append(&mut driver, promised).is_ok(), is_known);
         driver.one(CommandKind::Tick(Tick {}));
         let log = driver.machine.log_view(TOPIC).unwrap();

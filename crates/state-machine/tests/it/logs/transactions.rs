@@ -1,7 +1,7 @@
 //! Single rules of transactions, of batches in parts, and of prolonged retention.
 
+use phalanx_levels::Feature;
 use phalanx_state_machine::command::{AppendBatch, CommandKind, IfLatest, Marker, QueueSettings, Tick};
-use phalanx_state_machine::feature_level::LOG_TRANSACTIONS_LEVEL;
 use phalanx_state_machine::invariants;
 use phalanx_state_machine::limits::{CONTINUATION_WAIT_MS, SEND_MESSAGES_MAX};
 use phalanx_state_machine::machine::Isolation;
@@ -121,14 +121,14 @@ fn a_message_with_extra_retention_keeps_those_behind_it() {
 
 #[test]
 fn below_their_level_transactions_are_neither_appended_nor_restored() {
-    let mut driver = Driver { level: LOG_TRANSACTIONS_LEVEL - 1, ..Driver::new(KIND) };
+    let mut driver = Driver { level: Feature::LogTransactions.level() - 1, ..Driver::new(KIND) };
     driver.one(put_topic(1, retained()));
     assert_eq!(driver.one(command(vec![within(7, 1, 0)])), Reply::Rejected(Rejection::Unsupported));
     driver.level += 1;
     append(&mut driver, within(7, 1, 0)).unwrap();
     let mut rows = Rows::default();
     rows.checkpoint(&mut driver.machine, true);
-    let mut translator = Translator::new(100).for_level(LOG_TRANSACTIONS_LEVEL - 1);
+    let mut translator = Translator::new(100).for_level(Feature::LogTransactions.level() - 1);
     assert!(rows.rows.iter().any(|(key, value)| translator.row(key, value).is_err()));
 }
 

@@ -1,7 +1,7 @@
 //! The books of the naive queue: a list with the reason of each message that has ended without an ack.
 
+use phalanx_levels::Feature;
 use phalanx_state_machine::books::EndReason;
-use phalanx_state_machine::feature_level::BOOKS_LEVEL;
 use phalanx_state_machine::machine::Machine;
 
 use super::queue::{Check, Queue, ensure};
@@ -10,7 +10,7 @@ impl Queue {
     /// Below the feature level, the books do not learn the reason.
     pub fn note_end(&mut self, reason: EndReason) {
         if reason != EndReason::Acked {
-            self.ends.push((self.level >= BOOKS_LEVEL).then_some(reason));
+            self.ends.push((Feature::Books.is_in(self.level)).then_some(reason));
         }
     }
 

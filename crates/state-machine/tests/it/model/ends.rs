@@ -1,8 +1,8 @@
 //! Ends that are put off, by the contract: an ack waits for its group, a dead letter waits for a receive, and
 //! a repeated receive renews its leases.
 
+use phalanx_levels::LEVEL;
 use phalanx_state_machine::command::{AckOrder, Receive, SettleAction, SettleItem};
-use phalanx_state_machine::feature_level::LEVEL;
 use phalanx_state_machine::ids::{Id128, Token};
 use phalanx_state_machine::reply::{LeaveReason, SettleResult};
 

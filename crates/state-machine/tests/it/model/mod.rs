@@ -30,7 +30,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use coverage::Coverage;
 use generate::Profile;
-use phalanx_state_machine::feature_level::LEVEL;
+use phalanx_levels::LEVEL;
 use run::{Step, World};
 
 use crate::support::{Rng, env_number};

@@ -2,8 +2,8 @@
 
 use std::cmp::Reverse;
 
+use phalanx_levels::Feature;
 use phalanx_state_machine::books::EndReason;
-use phalanx_state_machine::feature_level::EVICTION_BY_ARRIVAL_LEVEL;
 use phalanx_state_machine::ids::{Id128, Token};
 use phalanx_state_machine::reply::LeaveReason;
 
@@ -158,7 +158,7 @@ impl Queue {
     /// Drops the head of the queue while too many messages are ready.
     pub fn evict_ready_surplus(&mut self, new_count: u64) {
         let has_groups = self.settings.strict || self.messages.iter().any(|one| !one.group.is_empty());
-        if !has_groups && !self.is_fair() && new_count > 1 && self.level >= EVICTION_BY_ARRIVAL_LEVEL {
+        if !has_groups && !self.is_fair() && new_count > 1 && Feature::EvictionByArrival.is_in(self.level) {
             let first = self.next_sequence - new_count;
             let old_count = self.messages.partition_point(|one| one.sequence < first);
             for message in self.messages.split_off(old_count) {

@@ -1,8 +1,8 @@
 //! `fair_by` by the contract: tenants whose messages wait take turns.
 
 use bytes::Bytes;
+use phalanx_levels::Feature;
 use phalanx_state_machine::books::EndReason;
-use phalanx_state_machine::feature_level::TENANT_ORDER_LEVEL;
 
 use super::queue::{FairShare, MessageState, Queue};
 
@@ -66,7 +66,7 @@ impl Queue {
         let Some(FairShare { tenant, round: left @ 1.. }) = left else { return };
         let reached = self.reached_by(priority);
         let mut free = if handed_out { reached + 1 } else { left };
-        if self.level >= TENANT_ORDER_LEVEL {
+        if Feature::TenantOrder.is_in(self.level) {
             let shares =
                 self.messages.iter().filter(|one| one.priority == priority).filter_map(|one| one.share);
             let ahead = shares.filter(|turn| turn.tenant == tenant && turn.round <= left.max(reached));

@@ -1,8 +1,8 @@
 //! Runs a history through the model and three machines: one that keeps everything in memory, one that is
 //! checkpointed, spilled and loaded again on the way, and a follower. All must agree after every entry.
 
+use phalanx_levels::LEVEL;
 use phalanx_state_machine::command::{CheckDigest, CommandKind};
-use phalanx_state_machine::feature_level::LEVEL;
 use phalanx_state_machine::invariants;
 use phalanx_state_machine::machine::{Entry, Machine, MachineKind};
 use phalanx_state_machine::reply::{Applied, Delivery, Effect, Payload, Rejection, Reply};

@@ -1,8 +1,8 @@
 //! `Send` by the contract.
 
+use phalanx_levels::Feature;
 use phalanx_state_machine::books::EndReason;
 use phalanx_state_machine::command::{DeleteMessages, DeliveryOptions, NewMessage, Send, Transaction};
-use phalanx_state_machine::feature_level::{ID_MEMORY_LEVEL, TAKE_LEVEL};
 use phalanx_state_machine::ids::Id128;
 use phalanx_state_machine::limits::MessageLimits;
 use phalanx_state_machine::reply::{Rejection, Reply, Sent};
@@ -118,7 +118,7 @@ impl Queue {
                 message.lease().is_none() && !matches!(message.state, MessageState::Leaving { .. })
             })
         };
-        if self.level < TAKE_LEVEL {
+        if !Feature::Take.is_in(self.level) {
             return same_reply(reply, &Reply::Rejected(Rejection::Unsupported));
         }
         if !sequences().all(may_go) {
@@ -143,7 +143,7 @@ impl Queue {
                 (self.sends.len() + 1) * ID_BYTES + result_bytes,
             ),
         ];
-        self.level >= ID_MEMORY_LEVEL
+        Feature::IdMemory.is_in(self.level)
             && kinds.iter().any(|(grows, bytes)| *grows && *bytes as u64 > self.memory_bytes_max)
     }
 

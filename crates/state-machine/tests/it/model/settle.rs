@@ -2,9 +2,9 @@
 
 use std::collections::VecDeque;
 
+use phalanx_levels::LEVEL;
 use phalanx_state_machine::books::EndReason;
 use phalanx_state_machine::command::{Growth, LateAck, Redrive, Settle, SettleAction, SettleItem};
-use phalanx_state_machine::feature_level::LEVEL;
 use phalanx_state_machine::ids::{Id128, Token};
 use phalanx_state_machine::limits::first_token;
 use phalanx_state_machine::reply::{

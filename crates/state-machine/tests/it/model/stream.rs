@@ -1,8 +1,8 @@
 //! Receives and consumers' streams by the contract.
 
+use phalanx_levels::LEVEL;
 use phalanx_state_machine::books::EndReason;
 use phalanx_state_machine::command::{Attach, Detach, Purge, Receive, SetWindow};
-use phalanx_state_machine::feature_level::LEVEL;
 use phalanx_state_machine::ids::{Id128, Token};
 use phalanx_state_machine::reply::{Effect, Rejection, Reply, ReturnReason, SettleResult};
 

@@ -1,7 +1,7 @@
 //! Suspects by the contract: which losses count, and what a consumer gets while it has a suspect on trial.
 
+use phalanx_levels::LEVEL;
 use phalanx_state_machine::command::SettleAction;
-use phalanx_state_machine::feature_level::LEVEL;
 use phalanx_state_machine::ids::{Id128, Token};
 use phalanx_state_machine::reply::ReturnReason;
 

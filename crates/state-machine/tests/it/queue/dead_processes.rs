@@ -1,7 +1,7 @@
 //! The leader tells a queue that a node's process is gone.
 
+use phalanx_levels::Feature;
 use phalanx_state_machine::command::{Attach, CommandKind, GroupMode, QueueSettings};
-use phalanx_state_machine::feature_level::RESTARTS_LEVEL;
 use phalanx_state_machine::ids::Id128;
 use phalanx_state_machine::machine::NodeProcess;
 
@@ -40,7 +40,11 @@ fn a_dead_process_loses_the_leases_that_keep_nobody_out() {
     assert!(!returns(Scenario::new(), "a", Attach { exclusive: true, ..plain() }));
     let single = QueueSettings { single_active: true, ..QueueSettings::default() };
     assert!(!returns(Scenario::with(single), "a", plain()));
-    assert!(!returns(Scenario::at_level(RESTARTS_LEVEL - 1, QueueSettings::default()), "a", plain()));
+    assert!(!returns(
+        Scenario::at_level(Feature::Restarts.level() - 1, QueueSettings::default()),
+        "a",
+        plain()
+    ));
 }
 
 #[test]

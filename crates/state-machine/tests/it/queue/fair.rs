@@ -1,11 +1,11 @@
 //! `fair_by`: deliveries rotate between tenants with a backlog. Messages are told apart by their sequences.
 
 use bytes::Bytes;
+use phalanx_levels::Feature;
 use phalanx_state_machine::command::{
     CommandKind, DeleteMessages, DeliveryOptions, NewMessage, ParkUndeliverable, QueueSettings, Redrive,
     Send, SettleAction,
 };
-use phalanx_state_machine::feature_level::TENANT_ORDER_LEVEL;
 use phalanx_state_machine::ids::{Sequence, Token};
 
 use super::scenario::{Received, Scenario, UID};
@@ -101,7 +101,8 @@ fn the_turn_of_a_lost_message_goes_to_one_that_nobody_has_had() {
 #[test]
 fn a_message_that_moves_up_passes_none_of_its_tenant() {
     // Below the level, this node must do what the older ones beside it do.
-    for (level, order) in [(TENANT_ORDER_LEVEL, [3, 4]), (TENANT_ORDER_LEVEL - 1, [4, 3])] {
+    for (level, order) in [(Feature::TenantOrder.level(), [3, 4]), (Feature::TenantOrder.level() - 1, [4, 3])]
+    {
         let settings = QueueSettings { fair_by: HEADER.into(), ..QueueSettings::default() };
         let mut queue = Scenario::at_level(level, settings);
         send(&mut queue, &["g:a", "g:b", "g:b", "b", "a"]);

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use phalanx_levels::Feature;
 use phalanx_state_machine::command::{CommandKind, Purge, QueueSettings, Settle, SettleAction, SettleItem};
-use phalanx_state_machine::feature_level::LOST_BODIES_LEVEL;
 use phalanx_state_machine::ids::Sequence;
 use phalanx_state_machine::machine::{Machine, PeekQuery, StoredPage};
 use phalanx_state_machine::reply::{ParkReason, Reply};
@@ -115,7 +115,8 @@ fn a_damaged_message_is_parked_without_an_attempt_and_a_strict_queue_goes_on() {
 
 #[test]
 fn below_its_feature_level_no_body_is_given_up() {
-    let (mut queue, page) = with_page(Scenario::at_level(LOST_BODIES_LEVEL - 1, QueueSettings::default()));
+    let (mut queue, page) =
+        with_page(Scenario::at_level(Feature::LostBodies.level() - 1, QueueSettings::default()));
     assert!(!queue.machine.rewrite_page_with_losses(&page, BTreeMap::new()));
     let items = vec![SettleItem { action: SettleAction::ParkDamaged.into(), ..SettleItem::default() }];
     let settle = Settle { uid: UID, consumer: super::scenario::id("ann"), items };

@@ -1,7 +1,7 @@
 //! A limit on the messages that wait for a consumer.
 
+use phalanx_levels::Feature;
 use phalanx_state_machine::command::{DeliveryOptions, NewMessage, Overflow, QueueSettings, Send};
-use phalanx_state_machine::feature_level::EVICTION_BY_ARRIVAL_LEVEL;
 use phalanx_state_machine::reply::Rejection;
 
 use super::scenario::{Scenario, grouped};
@@ -135,8 +135,10 @@ fn only_the_bodies_of_ready_messages_refuse_a_send() {
 #[test]
 fn a_high_priority_is_not_evicted_for_earlier_messages_of_its_batch() {
     const LARGE: &str = "\n\x05large";
-    let cases: [(u32, &[&str]); 2] =
-        [(EVICTION_BY_ARRIVAL_LEVEL, &[M3, LARGE]), (EVICTION_BY_ARRIVAL_LEVEL - 1, &[LARGE])];
+    let cases: [(u32, &[&str]); 2] = [
+        (Feature::EvictionByArrival.level(), &[M3, LARGE]),
+        (Feature::EvictionByArrival.level() - 1, &[LARGE]),
+    ];
     for (level, kept) in cases {
         let overflow = Overflow::DropOldest.into();
         let settings = QueueSettings { ready_bytes_max: 7, overflow, ..QueueSettings::default() };

@@ -1,7 +1,7 @@
 //! Consumers that only settle what they have, and those that come behind all others.
 
+use phalanx_levels::Feature;
 use phalanx_state_machine::command::{Attach, CommandKind, QueueSettings, SetWindow};
-use phalanx_state_machine::feature_level::RETIRED_CONSUMERS_LEVEL;
 use phalanx_state_machine::reply::{Rejection, Reply, SettleResult};
 
 use super::scenario::{Scenario, UID, id};
@@ -51,7 +51,7 @@ fn a_retired_consumer_makes_way_and_keeps_its_lease_over_a_change_of_leaders() {
 
 #[test]
 fn an_auto_delete_queue_ends_when_its_last_consumer_retires() {
-    for level in [RETIRED_CONSUMERS_LEVEL - 1, RETIRED_CONSUMERS_LEVEL] {
+    for level in [Feature::RetiredConsumers.level() - 1, Feature::RetiredConsumers.level()] {
         let mut queue =
             Scenario::at_level(level, QueueSettings { auto_delete: true, ..QueueSettings::default() });
         queue.at(0).send(&["m1", "m2"]);
@@ -60,7 +60,10 @@ fn an_auto_delete_queue_ends_when_its_last_consumer_retires() {
         let late = CommandKind::Attach(stream("cat", 1));
         let replies = queue.at(2).apply_all(vec![retire("ann"), retire("bob"), late]).replies;
         assert_eq!(replies[..2], [Reply::Done, Reply::Done]);
-        assert_eq!(replies[2] == Reply::Rejected(Rejection::QueueGone), level == RETIRED_CONSUMERS_LEVEL);
+        assert_eq!(
+            replies[2] == Reply::Rejected(Rejection::QueueGone),
+            level == Feature::RetiredConsumers.level()
+        );
         queue.restart();
     }
 }

@@ -1,9 +1,9 @@
 //! Retries: back-off, and what becomes of messages that nobody can settle.
 
+use phalanx_levels::Feature;
 use phalanx_state_machine::command::{
     Backoff, CommandKind, Growth, QueueSettings, Redrive, Settle, SettleAction, SettleItem, TokenRange,
 };
-use phalanx_state_machine::feature_level::FAILED_PARKS_LEVEL;
 use phalanx_state_machine::ids::Sequence;
 use phalanx_state_machine::machine::{MessageState, PeekQuery};
 use phalanx_state_machine::reply::{ParkReason, Reply, ReturnReason, SettleResult};
@@ -145,9 +145,10 @@ fn an_expired_lease_backs_off_only_if_the_queue_says_so() {
 
 #[test]
 fn a_failed_message_differs_from_a_deferred_one_from_its_feature_level_on() {
-    for (level, why) in
-        [(FAILED_PARKS_LEVEL - 1, ParkReason::Deferred), (FAILED_PARKS_LEVEL, ParkReason::Failed)]
-    {
+    for (level, why) in [
+        (Feature::FailedParks.level() - 1, ParkReason::Deferred),
+        (Feature::FailedParks.level(), ParkReason::Failed),
+    ] {
         let mut queue = Scenario::at_level(level, QueueSettings::default());
         queue.at(0).send(&["m1"]);
         let token = queue.at(1).receive("ann", 1).expect(&["m1"])[0];
@@ -169,7 +170,7 @@ fn a_failed_message_differs_from_a_deferred_one_from_its_feature_level_on() {
 
 #[test]
 fn a_stored_deferral_tells_whether_it_may_be_a_failure_of_an_older_level() {
-    for (level, old_count) in [(FAILED_PARKS_LEVEL - 1, 1), (FAILED_PARKS_LEVEL, 0)] {
+    for (level, old_count) in [(Feature::FailedParks.level() - 1, 1), (Feature::FailedParks.level(), 0)] {
         let mut queue = Scenario::at_level(level, QueueSettings::default());
         queue.at(0).send(&["m1"]);
         let tokens = queue.at(1).receive("ann", 1).expect(&["m1"]);

@@ -4,11 +4,11 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use phalanx_levels::LEVEL;
 use phalanx_state_machine::command::{
     Attach, Batch, CommandKind, Detach, NewMessage, PutQueue, QueueSettings, Receive, Send, SetWindow,
     Settle, SettleAction, SettleItem, TermStart, Tick, TokenRange,
 };
-use phalanx_state_machine::feature_level::LEVEL;
 use phalanx_state_machine::ids::{Id128, Token};
 use phalanx_state_machine::invariants;
 use phalanx_state_machine::machine::{Entry, Machine, QueueInfo};

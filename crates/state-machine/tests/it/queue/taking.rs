@@ -1,9 +1,9 @@
 //! A transaction takes a message that waits, wherever it is in its group.
 
+use phalanx_levels::Feature;
 use phalanx_state_machine::command::{
     CommandKind, DeleteMessages, QueueSettings, Send, SettleAction, Transaction,
 };
-use phalanx_state_machine::feature_level::TAKE_LEVEL;
 use phalanx_state_machine::reply::{Rejection, Reply};
 
 use super::scenario::{Scenario, UID, grouped, id};
@@ -59,7 +59,7 @@ fn a_refused_take_changes_nothing() {
 
 #[test]
 fn below_its_feature_level_a_take_refuses_the_whole_transaction() {
-    let mut queue = Scenario::at_level(TAKE_LEVEL - 1, QueueSettings::default());
+    let mut queue = Scenario::at_level(Feature::Take.level() - 1, QueueSettings::default());
     queue.at(0).send(&["old"]);
     assert_eq!(replace(&mut queue, &[1], "new"), Reply::Rejected(Rejection::Unsupported));
     queue.at(0).receive("ann", 9).expect(&["old"]);

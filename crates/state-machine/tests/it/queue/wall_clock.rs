@@ -1,9 +1,9 @@
 //! Two clocks: only what waits for a time of day follows the wall clock.
 
+use phalanx_levels::LEVEL;
 use phalanx_state_machine::command::{
     CommandKind, DeliveryOptions, NewMessage, PlanSchedule, PutSchedule, QueueSettings, Send,
 };
-use phalanx_state_machine::feature_level::LEVEL;
 use phalanx_state_machine::machine::{MessageState, PeekQuery};
 
 use super::scenario::{Scenario, UID, grouped, message};

@@ -20,9 +20,9 @@ mod session;
 use std::sync::Arc;
 
 use phalanx_canary::Canary;
+use phalanx_levels::Feature;
 use phalanx_proto::v1;
 use phalanx_state_machine::command::{Attach, Command, CommandKind, ConsumerProgress, GroupMode};
-use phalanx_state_machine::feature_level::HOLDS_LEVEL;
 use phalanx_state_machine::ids::{Id128, QueueUid};
 use phalanx_state_machine::limits::CONSUMER_NAME_BYTES_MAX;
 use phalanx_state_machine::machine::Selector;
@@ -73,7 +73,7 @@ pub(in crate::api) async fn consume(
         )?;
     }
     if attach.held_group || attach.with_credit {
-        check_supported(&api.state, HOLDS_LEVEL, "held_group or with_credit")?;
+        check_supported(&api.state, Feature::Holds, "held_group or with_credit")?;
     }
     let response = match router::resolve(&api.state, &caller, &namespace, &queue).await? {
         Route::Remote(remote) => relay(&caller, remote, rule, first, inbound).await?,

@@ -25,7 +25,7 @@ pub(in crate::queue) enum ConsumerPhase {
 }
 
 /// The options of a consumer's latest stream. All are off below
-/// [`GATEWAY_OPTIONS_LEVEL`](crate::feature_level::GATEWAY_OPTIONS_LEVEL).
+/// [`Feature::GatewayOptions`](phalanx_levels::Feature::GatewayOptions).
 #[derive(Clone, Copy, Debug, Default)]
 pub(in crate::queue) struct StreamOptions {
     /// Other consumers are rejected.

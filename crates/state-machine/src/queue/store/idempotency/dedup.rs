@@ -8,9 +8,10 @@
 //! Recent ids are numbered within their scope. The last number of each scope is an entry of the same log, so
 //! checkpoints, digests and backups need no extra state.
 
+use phalanx_levels::Feature;
+
 use super::id_window::WindowEntry;
 use super::{IdRetention, Idempotency, Original};
-use crate::feature_level::DEDUP_OPTIONS_LEVEL;
 use crate::ids::{Id128, TimestampMs};
 use crate::limits::{DEDUP_RECENT_IDS, DEDUP_WINDOW_DEFAULT_MS};
 use crate::queue::store::messages::{Messages, SlotState};
@@ -73,7 +74,7 @@ impl Idempotency {
 
     /// Invalidates all deduplication ids, except those that count while their messages are queued.
     pub(in crate::queue) fn end_dedup_ids(&mut self, now_ms: TimestampMs, level: u32) {
-        if level >= DEDUP_OPTIONS_LEVEL && self.dedup.len() > 0 {
+        if Feature::DedupOptions.is_in(level) && self.dedup.len() > 0 {
             self.dedup.push(PURGE_ID, now_ms, &Original::plain(0));
         }
         self.shorten_dedup_window(now_ms, level);

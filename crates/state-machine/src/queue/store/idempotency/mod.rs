@@ -15,9 +15,9 @@ mod rows;
 mod values;
 
 use phalanx_canary::Canary;
+use phalanx_levels::Feature;
 
 use crate::command::{Receive, Send};
-use crate::feature_level::{ID_MEMORY_LEVEL, RECEIVER_OPTIONS_LEVEL};
 use crate::ids::{Id128, Offset, TimestampMs, Token};
 use crate::limits::{
     DEDUP_IDS_ALLOWANCE, FORGET_PER_ENTRY_MAX, PRODUCER_IDLE_MS, RECEIVE_WINDOW_MAX_MS, REQUEST_WINDOW_MS,
@@ -173,7 +173,7 @@ impl Idempotency {
 
     /// Caps the expiry of all current deduplication ids at `until_ms`.
     pub(in crate::queue) fn shorten_dedup_window(&mut self, until_ms: TimestampMs, level: u32) {
-        if level >= ID_MEMORY_LEVEL && self.dedup.len() > DEDUP_IDS_ALLOWANCE {
+        if Feature::IdMemory.is_in(level) && self.dedup.len() > DEDUP_IDS_ALLOWANCE {
             // Append a cut-off marker instead. Changing so many entries would stall the shard, and put all
             // their rows into one checkpoint.
             self.dedup.push(IdWindowItem::CUTOFF_ID, until_ms, &Original::plain(0));
@@ -245,7 +245,7 @@ impl Idempotency {
         context: &ApplyContext<'_>,
     ) {
         let given = RememberedReceive { consumer: receive.consumer, first, count };
-        let wanted_ms = if context.level >= RECEIVER_OPTIONS_LEVEL { receive.remember_ms } else { 0 };
+        let wanted_ms = if Feature::ReceiverOptions.is_in(context.level) { receive.remember_ms } else { 0 };
         let window_ms = wanted_ms.clamp(REQUEST_WINDOW_MS, RECEIVE_WINDOW_MAX_MS);
         let expires_ms = context.now_ms.saturating_add(window_ms);
         self.receive_requests.insert(receive.request, expires_ms, &given, context.now_ms);

@@ -19,12 +19,12 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use phalanx_levels::Feature;
 
 use super::Messages;
 use super::rank::Rank;
 use super::slot::Slot;
 use crate::digest;
-use crate::feature_level::{FREE_ROUNDS_LEVEL, TENANT_ORDER_LEVEL};
 use crate::ids::Sequence;
 use crate::queue::Queue;
 use crate::queue::store::consumers::Consumers;
@@ -65,7 +65,7 @@ enum MoveUp {
     ToNextFreeRound,
     /// Into the vacated round, but not past other messages of the tenant.
     InOrder,
-    /// Into the vacated round in any case. This is the behaviour below [`TENANT_ORDER_LEVEL`].
+    /// Into the vacated round in any case. This is the behaviour below [`Feature::TenantOrder`].
     Passing,
 }
 
@@ -219,9 +219,9 @@ impl Messages {
         let share = self.table.rounds.share_of(sequence)?;
         let slot = self.table.get(sequence)?;
         let move_up = match slot.attempts {
-            0 if level >= TENANT_ORDER_LEVEL => MoveUp::InOrder,
+            0 if Feature::TenantOrder.is_in(level) => MoveUp::InOrder,
             0 => MoveUp::Passing,
-            1.. if level >= FREE_ROUNDS_LEVEL => MoveUp::ToNextFreeRound,
+            1.. if Feature::FreeRounds.is_in(level) => MoveUp::ToNextFreeRound,
             1.. => MoveUp::ToNextRound,
         };
         Some(Vacancy { share, priority: slot.priority(), move_up })
