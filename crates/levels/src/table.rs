@@ -43,6 +43,8 @@ features! {
 
     /// A cluster may have `QUEUES_MAX` queues.
     ManyQueues = 8,
+    /// The released structs of the Rust client, and files with annotations, know the settings up to here.
+    BaseSettings = 8,
 
     /// A page can say that a body is lost, and its message is parked as damaged.
     LostBodies = 9,
@@ -98,6 +100,38 @@ features! {
     Forwarding = 9,
     /// Queues can limit their ready messages, and have more settings for the order and the retries of deliveries.
     DeliverySettings = 9,
+    /// A file for `phalanx apply` can have other sections than `queue` and `topic`.
+    FileSections = 9,
+    /// All nodes know the headers of AMQP 1.0, which its gateway and that of IBM MQ store.
+    Amqp10 = 9,
+    /// All nodes know the subscriptions of Pub/Sub, and their push registrations.
+    PubSub = 9,
+    /// All nodes know the settings of Service Bus entities.
+    ServiceBus = 9,
+    /// RabbitMQ: all gateways hide the headers with a message's id, blind keys and history.
+    RabbitHeaders = 9,
+    /// RabbitMQ: all gateways route by exchanges that hash, and do not drop what is published to them.
+    ConsistentHash = 9,
+    /// RabbitMQ: all gateways deliver a routing key that is not UTF-8 unaltered.
+    BinaryKeys = 9,
+    /// RabbitMQ: all nodes keep the records of users secret, and accept their passwords.
+    UserRecords = 9,
+    /// RabbitMQ: the lowest level that marks a queue or policy whose arguments are not dormant.
+    DormantMarks = 9,
+    /// SQS: all gateways write the proof of a message's sender.
+    SenderProofs = 9,
+    /// SNS: subscriptions have relays instead of bindings, and a dead letter says where it comes from.
+    SnsRelays = 9,
+    /// Kafka: a record that is stored as its own message says whether it has `LogAppendTime`.
+    AppendTime = 9,
+    /// Kafka: a transaction's row lists its partitions, and their limits cannot reject its commit.
+    WholeCommits = 9,
+    /// Kafka: a committed offset keeps the leader epoch and the retention that came with it.
+    OffsetDetails = 9,
+    /// Kafka: the journal has the members of groups of the consumer protocol.
+    ConsumerProtocol = 9,
+    /// Kafka: a topic's limits for timestamps are enforced, and not only stored.
+    TimestampLimits = 9,
 
     /// Queues count why their messages end, and shards keep these books when a queue is deleted.
     Books = 10,
@@ -162,6 +196,72 @@ features! {
     FreeRounds = 10,
     /// The value log keeps segments of the log, so that large bodies are written once.
     AdoptedSegments = 10,
+    /// The extra settings of the Rust client, and the Python client, know the settings up to here.
+    ExtraSettings = 10,
+    /// All consoles delete the records of ended sign-ons, so they can share them.
+    SharedSignOns = 10,
+    /// Gateways leave settings dormant that an earlier release has only stored.
+    DormantSettings = 10,
+    /// A relay can have standbys store its copies before its acknowledgements.
+    RelayRecords = 10,
+    /// Every gateway that delivers for an object deletes the record of its failure.
+    RelayFailures = 10,
+    /// Every leader keeps to the bytes that a gateway has granted to a stream.
+    Grants = 10,
+    /// Nodes hold back the first subscriptions of a new topic until no gateway caches its absence.
+    HeldBackSubscriptions = 10,
+    /// A queue delivers nothing between the nacks of a transaction.
+    JointReturns = 10,
+    /// A consumer can release a message with a delay.
+    DelayedReleases = 10,
+    /// RabbitMQ: all gateways forward due messages, so these need not be routed when they are published.
+    DelayQueue = 10,
+    /// RabbitMQ: all gateways put the time into the deduplication id of a dead letter.
+    TimedDeadLetterIds = 10,
+    /// RabbitMQ: all gateways know the targets that a route of dead letters was once allowed.
+    DeadLetterGrants = 10,
+    /// RabbitMQ: all gateways read the records of parameters, and spare a protected virtual host.
+    RabbitParameters = 10,
+    /// AMQP 1.0: all gateways hide the header that has a priority only for selectors, and select by it.
+    IgnoredPriorities = 10,
+    /// AMQP 1.0: subscriptions can have feeds from Service Bus topics, and all publishers name their tree.
+    Feeds = 10,
+    /// AMQP 1.0: all gateways find a durable subscription that another user has created.
+    AnyCreator = 10,
+    /// IBM MQ: all gateways of AMQP 1.0 read the queue manager and the options in an address.
+    MqAddresses = 10,
+    /// IBM MQ: all gateways respect and export the names that an import has reserved.
+    Reservations = 10,
+    /// Service Bus: all gateways change the scheme of a forwarding target along with the target.
+    TargetSchemes = 10,
+    /// Service Bus: all gateways read a lock token from a delivery tag that is text.
+    TextTags = 10,
+    /// Pub/Sub: all relays know push registrations that outlive their callers.
+    LastingPush = 10,
+    /// Pub/Sub: an ack id belongs to its subscription.
+    ScopedAckIds = 10,
+    /// SQS: all gateways tell regions apart.
+    Regions = 10,
+    /// SNS: all gateways hide the header with the verdicts of filter policies.
+    Verdicts = 10,
+    /// SNS: all relays know ended subscriptions and earlier attributes.
+    KeptBacklogs = 10,
+    /// Kafka: topics have the settings and defaults of Kafka 4, and an interval of retention checks.
+    Kafka4Topics = 10,
+    /// Kafka: `ApiVersions` announces `share.version` and `transaction.version`.
+    Kafka4Features = 10,
+    /// Kafka: all nodes heed the ACLs of administrative operations and of the topic `*`.
+    OperationAcls = 10,
+    /// Kafka: transactions write to their partitions and end with markers, instead of being staged.
+    Markers = 10,
+    /// Kafka: a member's row has its rack, its partitions' epochs, and a classic member's metadata.
+    MixedGroups = 10,
+    /// Kafka: a row whose key would be too long has a digest as its key.
+    LongIds = 10,
+    /// Kafka: groups have their own configs, which an older coordinator would ignore.
+    GroupConfigs = 10,
+    /// Kafka: the journal has share groups, and they have stores.
+    ShareGroups = 10,
 
     /// An idle log repeats the state of its groups after a checkpoint, so that earlier damage hides nothing.
     LogSummaries = 11,
