@@ -3,6 +3,7 @@
 use std::sync::atomic::Ordering;
 
 use futures::future::BoxFuture;
+use phalanx_levels::Feature;
 use phalanx_proto::v1;
 
 use crate::admin::unsupported;
@@ -11,24 +12,17 @@ use crate::client::{Client, Shared, cluster_client, queues_client};
 use crate::error::Error;
 use crate::router::QueueKey;
 
-/// The level from which all nodes support holds, credit, header changes and all settles in a transaction.
-pub(crate) const HOLDS_LEVEL: u32 = 9;
-/// The level from which all nodes support a seek that restarts the time to live.
-pub(crate) const ENDS_LEVEL: u32 = 10;
-/// The level from which all nodes support selectors.
-const SELECTORS_LEVEL: u32 = 9;
-
 impl Shared {
     /// Fails unless the cluster has reached the level that the feature `what` needs. The level never
     /// decreases, so after the first success the cached level is enough.
     pub(crate) fn require_level<'a>(
         &'a self,
         queue: &'a QueueKey,
-        needed: u32,
+        needed: Feature,
         what: &'static str,
     ) -> BoxFuture<'a, Result<(), Error>> {
         Box::pin(async move {
-            if self.feature_level.load(Ordering::Relaxed) >= needed {
+            if needed.is_in(self.feature_level.load(Ordering::Relaxed)) {
                 return Ok(());
             }
             let level = self.lookup(queue).await?.feature_level;
@@ -41,17 +35,18 @@ impl Shared {
         if selector.is_empty() {
             return Ok(());
         }
-        self.require_level(queue, SELECTORS_LEVEL, "selector").await
+        self.require_level(queue, Feature::Selectors, "selector").await
     }
 
-    fn check_level(&self, level: u32, needed: u32, what: &str) -> Result<(), Error> {
+    fn check_level(&self, level: u32, needed: Feature, what: &str) -> Result<(), Error> {
         self.feature_level.fetch_max(level, Ordering::Relaxed);
-        if level >= needed {
+        if needed.is_in(level) {
             return Ok(());
         }
         Err(unsupported(format!(
-            "{what} needs feature level {needed}: when all nodes run a version that supports it, run \
-             `phalanx cluster upgrade`"
+            "{what} needs feature level {}: when all nodes run a version that supports it, run \
+             `phalanx cluster upgrade`",
+            needed.level()
         )))
     }
 
@@ -73,7 +68,7 @@ impl Client {
     pub(crate) fn require_settings_level(&self, is_needed: bool) -> BoxFuture<'_, Result<(), Error>> {
         Box::pin(async move {
             let shared = &self.shared;
-            if !is_needed || shared.feature_level.load(Ordering::Relaxed) >= HOLDS_LEVEL {
+            if !is_needed || Feature::Holds.is_in(shared.feature_level.load(Ordering::Relaxed)) {
                 return Ok(());
             }
             let call = shared.call(shared.new_call(None, Idempotency::ReadOnly), |target, _| {
@@ -84,7 +79,7 @@ impl Client {
             match call.await?.feature_level {
                 // The node supports the settings, but is still bootstrapping or joining its cluster.
                 Some(0) => Ok(()),
-                level => shared.check_level(level.unwrap_or(0), HOLDS_LEVEL, "one of these settings"),
+                level => shared.check_level(level.unwrap_or(0), Feature::Holds, "one of these settings"),
             }
         })
     }

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use phalanx_levels::Feature;
+
 /// Default seed addresses: the three nodes of `phalanx dev`.
 pub const DEFAULT_ADDRESSES: [&str; 3] =
     ["http://127.0.0.1:7420", "http://127.0.0.1:7421", "http://127.0.0.1:7422"];
@@ -110,7 +112,7 @@ pub const HEADERS_BYTES_MAX: usize = 64 * 1024;
 /// gateways have added headers.
 pub const LARGE_HEADERS_BYTES_MAX: usize = 1024 * 1024;
 /// The lowest feature level that supports large headers.
-pub const LARGE_HEADERS_LEVEL: u32 = 10;
+pub const LARGE_HEADERS_LEVEL: u32 = Feature::MessageLimits.level();
 /// Maximum length of a message's ordering key, in bytes.
 pub const GROUP_BYTES_MAX: usize = 1_024;
 

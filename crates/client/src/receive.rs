@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use phalanx_levels::Feature;
 use phalanx_proto::v1;
 use tokio::time::Instant;
 
@@ -11,7 +12,6 @@ use crate::call::Idempotency;
 use crate::client::{Client, Shared, messages_client};
 use crate::consumer::ReturnReason;
 use crate::error::Error;
-use crate::feature_level::HOLDS_LEVEL;
 use crate::group_mode::GroupMode;
 use crate::id::Id;
 use crate::limits;
@@ -242,7 +242,7 @@ impl Shared {
         options: &ReceiveOptions,
     ) -> Result<Vec<ReceivedMessage>, Error> {
         if options.held_group || options.keep_parked || options.include_ready {
-            self.require_level(queue, HOLDS_LEVEL, "held_group, keep_parked or include_ready").await?;
+            self.require_level(queue, Feature::Holds, "held_group, keep_parked or include_ready").await?;
         }
         self.require_selectors(queue, &options.selector).await?;
         let by_sequence = !options.sequences.is_empty();

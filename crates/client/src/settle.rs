@@ -4,6 +4,7 @@ use std::sync::atomic::AtomicBool;
 use std::time::{Duration, SystemTime};
 
 use futures::future::join_all;
+use phalanx_levels::Feature;
 use phalanx_proto::{parts, v1};
 use tokio::time::Instant;
 use tracing::Span;
@@ -12,7 +13,6 @@ use crate::call::{Call, Idempotency};
 use crate::client::{Client, Shared, messages_client};
 use crate::end_reason::EndReason;
 use crate::error::Error;
-use crate::feature_level::HOLDS_LEVEL;
 use crate::header_changes::HeaderChanges;
 use crate::id::Id;
 use crate::limits;
@@ -405,7 +405,7 @@ impl Shared {
         headers: Option<Box<v1::HeaderChanges>>,
     ) -> Result<Vec<SettleOutcome>, Error> {
         if headers.is_some() {
-            self.require_level(queue, HOLDS_LEVEL, "changing headers").await?;
+            self.require_level(queue, Feature::Holds, "changing headers").await?;
         }
         let since = Instant::now();
         let spans: Vec<Span> =

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use bytes::Bytes;
+use phalanx_levels::Feature;
 use phalanx_proto::v1;
 
 use crate::client::Client;
 use crate::consumer::Delivery;
 use crate::error::Error;
-use crate::feature_level::HOLDS_LEVEL;
 use crate::header_changes::HeaderChanges;
 use crate::id::Id;
 use crate::message::{Message, Sent};
@@ -294,10 +294,10 @@ async fn execute(
     let is_newer =
         |settle: &v1::TransactSettle| !settle.items.is_empty() || settle.held_group_state.is_some();
     if let Some((queue, _)) = by_holder.iter().find(|(_, of_queue)| of_queue.iter().any(is_newer)) {
-        client.shared.require_level(queue, HOLDS_LEVEL, "a transaction by consumer id").await?;
+        client.shared.require_level(queue, Feature::Holds, "a transaction by consumer id").await?;
     }
     if let Some(cancel) = cancels.first() {
-        client.shared.require_level(&client.key(&cancel.queue), HOLDS_LEVEL, "cancelling").await?;
+        client.shared.require_level(&client.key(&cancel.queue), Feature::Holds, "cancelling").await?;
     }
     for (delivery, rejected) in settles {
         let (queue, consumer_id) = delivery.holder();

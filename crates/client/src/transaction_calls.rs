@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use phalanx_levels::Feature;
 use phalanx_proto::v1;
 use prost::Message as _;
 use tokio::time::Instant;
@@ -13,7 +14,6 @@ use crate::limits::BATCH_BYTES_MAX;
 use crate::message::{Sent, sent_results};
 use crate::router::QueueKey;
 
-const STAGING_LEVEL: u32 = 10;
 /// Maximum size of the messages of one staging call, in bytes. A single message may be larger.
 const STAGE_BYTES_MAX: usize = 2 * 1024 * 1024;
 /// How long a commit waits for its messages. The SDKs of Service Bus give up after a minute.
@@ -49,7 +49,9 @@ impl Client {
         mut request: v1::TransactRequest,
         bytes_max: usize,
     ) -> Result<v1::TransactRequest, Error> {
-        self.shared.require_level(home, STAGING_LEVEL, "a transaction that exceeds one request").await?;
+        self.shared
+            .require_level(home, Feature::LargeTransactions, "a transaction that exceeds one request")
+            .await?;
         let template = v1::TransactRequest { stage: true, ..request_for_shard(&request, &home.name) };
         for send in &mut request.sends {
             while !send.messages.is_empty() {

@@ -3,6 +3,7 @@
 use std::fmt::Debug;
 use std::ops::{Deref, DerefMut};
 
+use phalanx_levels::Feature;
 use phalanx_proto::v1;
 
 use super::{
@@ -10,11 +11,6 @@ use super::{
     QueueInfo, QueueSettings, Subscription, SubscriptionSettings, Topic, TopicInfo, TopicSettings,
 };
 use crate::parts::PartInfo;
-
-/// The released structs cover the settings up to this feature level.
-const BASE_LEVEL: u32 = 8;
-/// Together with the extra settings, they cover those up to this feature level.
-const EXTRA_LEVEL: u32 = 10;
 
 /// A value of type `T` together with the newer settings for which `T` has no fields.
 ///
@@ -59,12 +55,18 @@ impl Admin {
     /// [`ExtraTopicSettings`]. Updates through `Admin` itself leave these settings unchanged.
     #[must_use]
     pub fn extended(&self) -> ExtendedAdmin<'_> {
-        ExtendedAdmin { admin: self, known: v1::KnownSettings { level: EXTRA_LEVEL, level_max: 0 } }
+        ExtendedAdmin {
+            admin: self,
+            known: v1::KnownSettings { level: Feature::ExtraSettings.level(), level_max: 0 },
+        }
     }
 
     /// Returns the extended calls, but with updates that leave the extra settings unchanged.
     pub(super) fn keeping_extras(&self) -> ExtendedAdmin<'_> {
-        ExtendedAdmin { admin: self, known: v1::KnownSettings { level: BASE_LEVEL, level_max: 0 } }
+        ExtendedAdmin {
+            admin: self,
+            known: v1::KnownSettings { level: Feature::BaseSettings.level(), level_max: 0 },
+        }
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use phalanx_levels::Feature;
 use phalanx_proto::v1;
 
 use super::types::system_time;
@@ -9,7 +10,6 @@ use super::{Admin, Annotations, Subscription, SubscriptionSettings};
 use crate::call::Idempotency;
 use crate::client::topics_client;
 use crate::error::Error;
-use crate::feature_level::ENDS_LEVEL;
 use crate::limits::EPHEMERAL_EXPIRES;
 use crate::message::Message;
 
@@ -175,7 +175,7 @@ impl Admin {
     /// # Errors
     /// Returns the same errors as [`Self::seek_to_backlog_of`].
     pub async fn restore_backlog_of(&self, topic: &str, name: &str, origin: &str) -> Result<u64, Error> {
-        self.client.shared.require_level(&self.client.key(origin), ENDS_LEVEL, "restart_ttl").await?;
+        self.client.shared.require_level(&self.client.key(origin), Feature::Ends, "restart_ttl").await?;
         let backlog =
             v1::Backlog { subscription: origin.to_owned(), restart_ttl: true, ..v1::Backlog::default() };
         self.seek(topic, name, v1::Place { kind: Some(v1::place::Kind::Backlog(backlog)) }).await

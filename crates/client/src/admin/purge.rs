@@ -1,14 +1,12 @@
 //! Purging, which removes all messages of a queue.
 
+use phalanx_levels::Feature;
 use phalanx_proto::v1;
 
 use super::Admin;
 use crate::call::Idempotency;
 use crate::client::queues_client;
 use crate::error::Error;
-
-/// The feature level from which all nodes support the options. An older node would purge everything.
-const OPTIONS_LEVEL: u32 = 5;
 
 /// Options for [`Admin::purge_queue_with`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -42,9 +40,10 @@ impl Admin {
         let PurgeOptions { keep_in_flight, forget_deduplication_ids } = options;
         let key = self.client.key(name);
         let v1::LookupResponse { uid, feature_level, .. } = self.lookup(name).await?;
-        if options != PurgeOptions::default() && feature_level < OPTIONS_LEVEL {
+        if options != PurgeOptions::default() && !Feature::GatewayOptions.is_in(feature_level) {
             let message = format!(
-                "the options of a purge need feature level {OPTIONS_LEVEL}: run `phalanx cluster upgrade`"
+                "the options of a purge need feature level {}: run `phalanx cluster upgrade`",
+                Feature::GatewayOptions.level()
             );
             return Err(Error::Invalid { message });
         }

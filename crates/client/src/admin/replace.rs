@@ -1,16 +1,11 @@
 //! Atomically replaces a waiting message with another one.
 
+use phalanx_levels::Feature;
 use phalanx_proto::v1;
 
 use super::{Admin, ResourceKind};
 use crate::error::Error;
 use crate::message::Message;
-
-/// The feature level from which all nodes support taking a message by its sequence, and selecting messages by
-/// state or by a substring of the body.
-const TAKE_LEVEL: u32 = 6;
-/// The feature level from which a transaction can send a message as if it were moved.
-const EDITED_MOVES_LEVEL: u32 = 10;
 
 impl Admin {
     /// Atomically removes the message `sequence` from `queue` and sends `message` to `target`, for example to
@@ -76,12 +71,13 @@ impl Admin {
         mut message: Message,
     ) -> Result<(), Error> {
         let found = self.lookup_at_take_level(queue, "replacing a message").await?;
-        let moved = found.feature_level >= EDITED_MOVES_LEVEL;
+        let moved = Feature::EditedMoves.is_in(found.feature_level);
         if !moved {
             if self.kind_of(target).await.is_ok_and(|kind| kind == ResourceKind::Subscription) {
                 return Err(unsupported(format!(
-                    "an edited message goes to a subscription from feature level {EDITED_MOVES_LEVEL} on: \
-                     when all nodes run this version, run `phalanx cluster upgrade`"
+                    "an edited message goes to a subscription from feature level {} on: \
+                     when all nodes run this version, run `phalanx cluster upgrade`",
+                    Feature::EditedMoves.level()
                 )));
             }
             message.deduplication_id.clear();
@@ -123,7 +119,7 @@ impl Admin {
         self.client.transact(&request, None).await.map(drop)
     }
 
-    /// Looks up a name, and fails unless the cluster has reached [`TAKE_LEVEL`], which the feature `what`
+    /// Looks up a name, and fails unless the cluster has reached [`Feature::Take`], which the feature `what`
     /// needs.
     pub(super) async fn lookup_at_take_level(
         &self,
@@ -131,10 +127,11 @@ impl Admin {
         what: &str,
     ) -> Result<v1::LookupResponse, Error> {
         let found = self.lookup(name).await?;
-        if found.feature_level < TAKE_LEVEL {
+        if !Feature::Take.is_in(found.feature_level) {
             return Err(unsupported(format!(
-                "{what} needs feature level {TAKE_LEVEL}: when all nodes run a version that supports it, run \
-                 `phalanx cluster upgrade`"
+                "{what} needs feature level {}: when all nodes run a version that supports it, run \
+                 `phalanx cluster upgrade`",
+                Feature::Take.level()
             )));
         }
         Ok(found)

@@ -3,6 +3,7 @@
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
+use phalanx_levels::Feature;
 use phalanx_proto::v1;
 use tokio::time::Instant;
 
@@ -14,8 +15,6 @@ use crate::message::nonzero_unix_ms;
 use crate::parts::PartInfo;
 use crate::router::QueueKey;
 
-const SUBSCRIPTION_MOVES_LEVEL: u32 = 9;
-const FAILED_PARKS_LEVEL: u32 = 10;
 /// The suffix of the dead-letter queue of a Service Bus entity.
 const OWN_DEAD_LETTER_SUFFIX: &str = "/$deadletterqueue";
 /// Maximum number of messages that one call may scan.
@@ -267,7 +266,7 @@ impl Admin {
     /// # Errors
     /// Returns [`Error::QueueNotFound`] if the subscription does not exist.
     pub async fn can_move_from_subscription(&self, name: &str) -> Result<bool, Error> {
-        Ok(self.lookup(name).await?.feature_level >= SUBSCRIPTION_MOVES_LEVEL)
+        Ok(Feature::SubscriptionMoves.is_in(self.lookup(name).await?.feature_level))
     }
 
     /// Returns whether [`SelectionAction::Redrive`] skips the deferred messages of this queue.
@@ -278,7 +277,7 @@ impl Admin {
         let target = self.queue_info(name).await?.queue.settings.dead_letter.unwrap_or_default();
         let is_of_service_bus =
             [name, target.as_str()].iter().any(|one| one.ends_with(OWN_DEAD_LETTER_SUFFIX));
-        Ok(is_of_service_bus && self.lookup(name).await?.feature_level >= FAILED_PARKS_LEVEL)
+        Ok(is_of_service_bus && Feature::FailedParks.is_in(self.lookup(name).await?.feature_level))
     }
 
     /// An alias of [`run_on_selection`](Self::run_on_selection), kept for compatibility.

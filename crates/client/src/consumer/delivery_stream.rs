@@ -3,6 +3,7 @@
 use std::fmt;
 use std::sync::atomic::AtomicBool;
 
+use phalanx_levels::Feature;
 use phalanx_proto::v1;
 
 use super::ConsumerBuilder;
@@ -10,7 +11,6 @@ use super::connect::{Interest, Step};
 use super::stream_core::{Reconnect, StreamCore};
 use super::token_settles::END;
 use crate::error::Error;
-use crate::feature_level::HOLDS_LEVEL;
 use crate::id::Id;
 use crate::limits;
 use crate::receive::ReceivedMessage;
@@ -45,7 +45,7 @@ impl ConsumerBuilder {
         }
         self.shared.require_selectors(&self.queue, &self.selector).await?;
         if self.held_group {
-            self.shared.require_level(&self.queue, HOLDS_LEVEL, "held_group").await?;
+            self.shared.require_level(&self.queue, Feature::Holds, "held_group").await?;
         }
         let consumer_id = self.consumer_id.unwrap_or_else(|| self.shared.entropy.id());
         let core = StreamCore::open(self, consumer_id, Reconnect::Never, None, |_| {}).await?;

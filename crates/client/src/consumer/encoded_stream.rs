@@ -4,6 +4,7 @@ use std::fmt;
 use std::time::Duration;
 
 use futures::future::{join_all, try_join_all};
+use phalanx_levels::Feature;
 use phalanx_proto::v1;
 
 use super::credit_parts::PartStreams;
@@ -11,7 +12,6 @@ use super::credit_queue::{QueueStream, StreamMode};
 use super::stream_core::Reconnect;
 use super::{ConsumerBuilder, EncodedDelivery};
 use crate::error::Error;
-use crate::feature_level::HOLDS_LEVEL;
 use crate::id::Id;
 use crate::limits;
 use crate::message::millis_or_default;
@@ -71,7 +71,7 @@ impl ConsumerBuilder {
         credit: u32,
     ) -> Result<EncodedStream, Error> {
         let needs_level = credit != u32::MAX || self.held_group || !self.selector.is_empty();
-        let supports_credit = match self.shared.require_level(&self.queue, HOLDS_LEVEL, "credit").await {
+        let supports_credit = match self.shared.require_level(&self.queue, Feature::Holds, "credit").await {
             Err(error) if needs_level || !error.needs_feature_level() => return Err(error),
             checked => checked.is_ok(),
         };

@@ -1,5 +1,7 @@
 //! The table of settings. Tests compare it with the API, the state machine and docs/reference/settings.md.
 
+use phalanx_levels::Feature;
+
 use super::field::{Field, FieldType};
 use super::{Category, InfoWords, Kind, OtherDefault, Setting};
 
@@ -242,7 +244,7 @@ pub static SETTINGS: &[Setting] = &[
     Setting {
         label: "Count all deliveries",
         category: Category::Retries,
-        level: 5,
+        level: Feature::GatewayOptions.level(),
         help: "Count every expired or lost lease as a delivery attempt [default: messages that a consumer \
             loses together are first retried one by one]",
         guide: "counts every expired or lost lease as a delivery attempt, as Amazon SQS does. Without it, \
@@ -262,7 +264,7 @@ pub static SETTINGS: &[Setting] = &[
     Setting {
         label: "Reasons for dead letters",
         category: Category::Retries,
-        level: 5,
+        level: Feature::GatewayOptions.level(),
         help: "Send messages to the dead-letter target only for these comma-separated reasons: rejected, \
             max-deliveries, expired, overflow. For other reasons they are dropped or parked, as if there \
             were no target [default: {default}]",
@@ -301,7 +303,7 @@ pub static SETTINGS: &[Setting] = &[
     Setting {
         label: "Most ready messages",
         category: Category::Limits,
-        level: 9,
+        level: Feature::DeliverySettings.level(),
         max: Some(1_000_000_000),
         help: "Maximum number of ready messages, not counting those in flight, delayed or parked; 0 for no \
             limit [default: {default}]",
@@ -312,7 +314,7 @@ pub static SETTINGS: &[Setting] = &[
     Setting {
         label: "Most ready bytes",
         category: Category::Limits,
-        level: 9,
+        level: Feature::DeliverySettings.level(),
         max: Some(64 * TIB),
         help: "Maximum total size of the bodies of ready messages, not counting headers; 0 for no limit \
             [default: {default}]",
@@ -322,7 +324,7 @@ pub static SETTINGS: &[Setting] = &[
     Setting {
         label: "No ready messages",
         category: Category::Limits,
-        level: 10,
+        level: Feature::ZeroReadyLimits.level(),
         help: "Allow no message to wait for a consumer. This is a separate flag because --ready-max 0 means \
             no limit",
         guide: "allows no message to wait for a consumer (`--ready-max 0` means no limit)",
@@ -331,7 +333,7 @@ pub static SETTINGS: &[Setting] = &[
     Setting {
         label: "No ready bytes",
         category: Category::Limits,
-        level: 10,
+        level: Feature::ZeroReadyLimits.level(),
         help: "Allow only messages with an empty body to wait for a consumer. This is a separate flag \
             because --ready-bytes-max 0 means no limit",
         guide: "allows only messages with an empty body to wait for a consumer (`--ready-bytes-max 0` means \
@@ -341,7 +343,7 @@ pub static SETTINGS: &[Setting] = &[
     Setting {
         label: "Evicts only ready messages",
         category: Category::Limits,
-        level: 10,
+        level: Feature::ZeroReadyLimits.level(),
         help: "Apply --overflow only to the limits on ready messages. Sends beyond --length-max or \
             --bytes-max are rejected",
         guide: "applies `--overflow` only to the limits on ready messages; sends beyond `--length-max` or \
@@ -351,7 +353,7 @@ pub static SETTINGS: &[Setting] = &[
     Setting {
         label: "Retroactive time to live",
         category: Category::Timing,
-        level: 9,
+        level: Feature::DeliverySettings.level(),
         help: "Apply a change of --ttl also to messages that are already waiting",
         guide: "applies a change of `--ttl` also to [messages that are already \
             waiting](time-to-live.md#exact-behaviour)",
@@ -360,7 +362,7 @@ pub static SETTINGS: &[Setting] = &[
     Setting {
         label: "Retroactive delay",
         category: Category::Timing,
-        level: 10,
+        level: Feature::Ends.level(),
         help: "Apply a change of --delay also to messages that are still waiting out that delay",
         guide: "applies a change of `--delay` also to [messages that are still waiting out that \
             delay](delayed-messages.md)",
@@ -369,7 +371,7 @@ pub static SETTINGS: &[Setting] = &[
     Setting {
         label: "Batch by group",
         category: Category::Order,
-        level: 9,
+        level: Feature::DeliverySettings.level(),
         help: "Leave more ordering groups for other receivers: a receive takes as many messages as it can \
             from one group before it starts on another",
         guide: "lets more receivers work in parallel: a receive takes as many messages as it can from one \
@@ -380,7 +382,7 @@ pub static SETTINGS: &[Setting] = &[
     Setting {
         label: "Priority burst",
         category: Category::Order,
-        level: 9,
+        level: Feature::DeliverySettings.level(),
         help: "Keep low priorities from starving: after this many deliveries by priority, the oldest message \
             is delivered next; 0 for never [default: {default}]",
         guide: "keeps low priorities from starving: after this many deliveries by priority, the oldest \
@@ -391,7 +393,7 @@ pub static SETTINGS: &[Setting] = &[
     Setting {
         label: "Shared receives",
         category: Category::Consumers,
-        level: 9,
+        level: Feature::DeliverySettings.level(),
         help: "Serve receive calls even while the queue has an exclusive or single active consumer",
         guide: "serves receive calls even while the queue has an exclusive or single active consumer; their \
             leases do not block that consumer",
@@ -400,7 +402,7 @@ pub static SETTINGS: &[Setting] = &[
     Setting {
         label: "Back-off on expiry",
         category: Category::Retries,
-        level: 9,
+        level: Feature::DeliverySettings.level(),
         help: "Apply --backoff also to messages whose lease has expired",
         guide: "applies `--backoff` also to messages whose lease has expired",
         ..setting!(backoff_on_expiry in extra, "backoff-on-expiry": Switch of queue, subscription)
@@ -408,7 +410,7 @@ pub static SETTINGS: &[Setting] = &[
     Setting {
         label: "Ignore groups",
         category: Category::Order,
-        level: 9,
+        level: Feature::DeliverySettings.level(),
         is_fixed: true,
         help: "Do not enforce ordering keys: messages with the same key can go to several consumers at once. \
             Fixed at creation",
@@ -419,7 +421,7 @@ pub static SETTINGS: &[Setting] = &[
     Setting {
         label: "Parts",
         category: Category::Partitioning,
-        level: 9,
+        level: Feature::Parts.level(),
         is_fixed: true,
         max: Some(64),
         help: "Partition the queue into this many parts, which are spread over the shards. Limits then apply \
@@ -431,7 +433,7 @@ pub static SETTINGS: &[Setting] = &[
     Setting {
         label: "Requires a group",
         category: Category::Order,
-        level: 9,
+        level: Feature::Holds.level(),
         help: "Send messages without an ordering key to the dead-letter target, if there is one",
         guide: "sends messages without an ordering key to the `--dead-letter` target, if there is one, with \
             the reason `no-group`; not with `--strict` or `--ignore-groups`",
@@ -440,7 +442,7 @@ pub static SETTINGS: &[Setting] = &[
     Setting {
         label: "Forward to",
         category: Category::Forwarding,
-        level: 9,
+        level: Feature::Forwarding.level(),
         help: "Forward every message to this queue or topic as soon as it is due; '' for none [default: \
             {default}]",
         guide: "[forwards](forwarding.md) every message to this queue or topic; not in a policy",
@@ -449,7 +451,7 @@ pub static SETTINGS: &[Setting] = &[
     Setting {
         label: "Forwarding paused",
         category: Category::Forwarding,
-        level: 10,
+        level: Feature::NamedTargets.level(),
         help: "Pause forwarding: messages wait instead of going to the target of --forward-to",
         guide: "pauses [forwarding](forwarding.md), so that messages wait; not in a policy",
         ..setting!(forward_paused in extra, "forward-paused": Switch of queue, subscription)
@@ -457,7 +459,7 @@ pub static SETTINGS: &[Setting] = &[
     Setting {
         label: "Refuses forwarded",
         category: Category::Forwarding,
-        level: 10,
+        level: Feature::NamedTargets.level(),
         help: "Accept no forwarded messages: queues that forward here act as if their target did not exist",
         guide: "accepts no forwarded messages: queues that [forward](forwarding.md) here act as if their \
             target did not exist; not in a policy",
@@ -466,7 +468,7 @@ pub static SETTINGS: &[Setting] = &[
     Setting {
         label: "Targets by name",
         category: Category::Retries,
-        level: 10,
+        level: Feature::NamedTargets.level(),
         help: "Let the dead-letter target be deleted and recreated: dead letters go to whichever queue or \
             topic currently has its name. Also, messages that cannot be forwarded become dead letters",
         guide: "lets the dead-letter target be deleted and recreated: dead letters go to [whatever currently \
@@ -476,7 +478,7 @@ pub static SETTINGS: &[Setting] = &[
     Setting {
         label: "Sends count as use",
         category: Category::Lifetime,
-        level: 9,
+        level: Feature::Holds.level(),
         help: "Count sends and delayed messages as use, so that they keep --expires from deleting the \
             queue",
         guide: "counts sends and delayed messages as use, so that they keep `--expires` from deleting the \
@@ -521,7 +523,7 @@ pub static SETTINGS: &[Setting] = &[
     Setting {
         label: "Keep tombstones for",
         category: Category::Retention,
-        level: 9,
+        level: Feature::KeyRetention.level(),
         help: "In a compacted topic, keep a tombstone (a message that deletes its key) at least this long, \
             and for as long as it is the last message; 0 leaves that to retention [default: {default}]",
         guide: "how long a compacted topic keeps a message that deletes its key \
@@ -531,7 +533,7 @@ pub static SETTINGS: &[Setting] = &[
     Setting {
         label: "Keys expire after",
         category: Category::Retention,
-        level: 9,
+        level: Feature::KeyRetention.level(),
         help: "In a compacted topic, a key expires this long after its newest message; 0 for never \
             [default: {default}]",
         guide: "expires a key of a compacted topic this long after its newest message",
@@ -540,7 +542,7 @@ pub static SETTINGS: &[Setting] = &[
     Setting {
         label: "Compacted bytes",
         category: Category::Retention,
-        level: 9,
+        level: Feature::KeyRetention.level(),
         help: "Limit the size of a compacted topic: while the newest messages of all keys together exceed \
             this size, the oldest keys expire; 0 for no limit [default: {default}]",
         guide: "limits the size of a compacted topic: while the newest messages of all keys together exceed \
@@ -550,7 +552,7 @@ pub static SETTINGS: &[Setting] = &[
     Setting {
         label: "Keep scheduled messages",
         category: Category::Timing,
-        level: 9,
+        level: Feature::Holds.level(),
         is_fixed: true,
         help: "Keep a delayed message in the topic until it is due, so that it can be listed and cancelled. \
             Fixed at creation",
@@ -560,7 +562,7 @@ pub static SETTINGS: &[Setting] = &[
     Setting {
         label: "Time to live of messages",
         category: Category::Timing,
-        level: 9,
+        level: Feature::Holds.level(),
         help: "Upper limit on the time to live of new messages, in all subscriptions; 0 for none [default: \
             {default}]",
         guide: "upper limit on the [time to live](time-to-live.md) of new messages, in all subscriptions",
@@ -569,7 +571,7 @@ pub static SETTINGS: &[Setting] = &[
     Setting {
         label: "Id of forwarded messages",
         category: Category::Deduplication,
-        level: 9,
+        level: Feature::Forwarding.level(),
         help: "Deduplicate the messages that are forwarded here by the value of this header, or of several \
             comma-separated headers; '' for none [default: {default}]",
         guide: "[deduplicates forwarded messages](forwarding.md#duplicates) by the value of this header, or \
