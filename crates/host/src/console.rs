@@ -4,7 +4,7 @@ use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 
 use phalanx_console::{Console, ConsoleOptions, SignIn, SingleSignOn};
-use phalanx_gateway::{Callers, Listener};
+use phalanx_gateway::{Callers, Features, Listener};
 use phalanx_oidc::login::{FlowError, LoginClient};
 use phalanx_server::RunningNode;
 use phalanx_server::auth::access::weak_password_warning;
@@ -33,6 +33,7 @@ impl Services {
     pub(crate) async fn serve_console_of(
         &self,
         node: &RunningNode,
+        features: &Features,
         is_supervised: bool,
     ) -> Result<(), Error> {
         let config = &node.state().config;
@@ -54,7 +55,7 @@ impl Services {
         };
         let client = local_client(node)?;
         let sign_in = if config.access.enabled {
-            SignIn::Accounts(Callers::new(client, NodeDirectory::of(node)))
+            SignIn::Accounts(Callers::new(client, NodeDirectory::of(node), features.clone()))
         } else {
             SignIn::Open(client)
         };

@@ -12,6 +12,7 @@ use phalanx_server::net::tls::Tls;
 use phalanx_server::{AccessKeys, GatewayAccess, Login, RunningNode};
 use tokio::sync::watch;
 
+#[derive(Clone)]
 pub(crate) struct NodeDirectory {
     keys: AccessKeys,
     access: GatewayAccess,

@@ -12,6 +12,7 @@ pub mod console;
 pub mod dev;
 mod directory;
 mod error;
+mod features;
 #[doc(hidden)]
 pub mod fuzzing;
 pub mod kubernetes;

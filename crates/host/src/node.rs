@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use phalanx_client::{Channel, Client, Id};
-use phalanx_gateway::{Callers, Listener, ListenerSpec, Transport};
+use phalanx_gateway::{Callers, Features, Listener, ListenerSpec, Transport};
 use phalanx_levels::LEVEL;
 use phalanx_server::config::Limits;
 use phalanx_server::node::departure::clear_after_departure;
@@ -86,8 +86,9 @@ async fn run_until_stopped(config: Config, options: ProcessOptions) -> Result<()
         () = given_up => return Ok(()),
     };
     let services = Services::within(&node.state().config.limits);
-    services.serve_console_of(&node, options.is_supervised).await?;
-    start_gateways(&services, &node, gateways).await?;
+    let features = services.follow_features_of(&node);
+    services.serve_console_of(&node, &features, options.is_supervised).await?;
+    start_gateways(&services, &node, &features, gateways).await?;
 
     let why = match early_request {
         Some(why) => why,
@@ -135,6 +136,7 @@ fn log_memory(limits: &Limits, has_gateways: bool) {
 async fn start_gateways(
     services: &Services,
     node: &RunningNode,
+    features: &Features,
     gateways: Vec<ConfiguredGateway>,
 ) -> Result<(), Error> {
     let metrics = services.metrics.clone();
@@ -163,7 +165,7 @@ async fn start_gateways(
     for gateway in opened {
         // Each gateway has its own client, so that it cannot use up another gateway's limit of concurrent
         // calls.
-        let callers = Callers::new(local_client(node)?, NodeDirectory::of(node));
+        let callers = Callers::new(local_client(node)?, NodeDirectory::of(node), features.clone());
         gateways.push((gateway, callers));
     }
     services.start_gateways(gateways, &surroundings).await

@@ -93,6 +93,11 @@ impl Services {
         self.tasks.wait().await;
     }
 
+    /// Runs a task until the services stop.
+    pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        self.tasks.spawn(self.shutdown.clone().run_until_cancelled_owned(task));
+    }
+
     /// Starts the gateways, and returns once they serve requests about their objects.
     pub(crate) async fn start_gateways(
         &self,
@@ -105,7 +110,7 @@ impl Services {
             objects.clone().collect(&callers, self.metrics.clone(), surroundings.named_objects_max);
         let answering = objects.attach(callers.own()).await.map_err(|error| Error::of("gateways", error))?;
         for work in [collecting, answering] {
-            self.tasks.spawn(self.shutdown.clone().run_until_cancelled_owned(work));
+            self.spawn(work);
         }
         Ok(())
     }

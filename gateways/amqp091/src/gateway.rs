@@ -74,7 +74,7 @@ impl AmqpGateway {
             registry: Registry::default(),
             connections: Connections::new(Self::NAME, settings.node_id, callers.clone()),
             publisher: Publisher::new(settings.memory.pool("calls", None), shutdown.clone()),
-            replies: DirectReplies::new(callers.own(), shutdown.clone()),
+            replies: DirectReplies::new(callers.own(), callers.features().clone(), shutdown.clone()),
             arriving_memory: pool("arriving", settings.memory_bytes / 2, &metrics.arriving_bytes),
             overdraft: Arc::default(),
             publish_memory: pool("publish", settings.memory_bytes, &metrics.publish_bytes),

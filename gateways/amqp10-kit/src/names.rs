@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use phalanx_client::headers::amqp10::{TOPIC_COPY, TREE_KEY};
 use phalanx_client::{AccessAction, Client, Error as ClientError, Message, ResourceKind, TopicSettings};
-use phalanx_gateway::{Caller, Callers, FeatureLevel, LookupCache, RESERVED_PREFIX, Resource, Retention};
+use phalanx_gateway::{Caller, Callers, Features, LookupCache, RESERVED_PREFIX, Resource, Retention};
+use phalanx_levels::Feature;
 
 use crate::service_bus::Entity;
 use crate::topics::{self, TREE};
@@ -30,8 +31,6 @@ pub const BODY_BYTES_MAX: u64 = 4 * 1024 * 1024;
 const CACHED_NAMES_MAX: usize = 16_384;
 /// Nodes rely on it: they hold back the first subscriptions of a new topic until its absence has expired.
 const CACHE_AGE_MAX: Duration = Duration::from_secs(1);
-/// The feature level from which every node holds back the first subscriptions of a new topic.
-const HOLD_BACK_LEVEL: u32 = 10;
 /// How long a publisher waits for the catalog before it goes on with what it knew.
 pub const REFRESH_WAIT: Duration = Duration::from_millis(200);
 const NAME_BYTES_MAX: usize = 255;
@@ -79,7 +78,7 @@ pub struct Names {
     /// Topics that were found absent, keyed by namespace, name and kind. An entry's age counts from the
     /// request, which precedes the topic's creation.
     absent_topics: LookupCache<(String, String, TopicKind), Result<NativeTopicLookup, Error>>,
-    level: FeatureLevel,
+    features: Features,
 }
 
 impl Alias {
@@ -101,7 +100,7 @@ impl Alias {
 }
 
 impl Names {
-    pub fn new(own: Client) -> Self {
+    pub fn new(own: Client, features: Features) -> Self {
         let retention =
             |read: &KindLookup| if read.is_ok() { Retention::Keep } else { Retention::KeepEarlier };
         let kinds = LookupCache::new(CACHED_NAMES_MAX, CACHE_AGE_MAX, retention);
@@ -113,7 +112,7 @@ impl Names {
             _ => Retention::Discard,
         };
         Self {
-            level: FeatureLevel::new(own.clone()),
+            features,
             absent_topics: LookupCache::new(CACHED_NAMES_MAX, CACHE_AGE_MAX, retention),
             own,
             kinds: kinds.counting_age_from_response().sharing_refresh(),
@@ -313,7 +312,7 @@ impl Names {
         kind: TopicKind,
     ) -> Result<NativeTopicLookup, Error> {
         // This must hold before the topic is looked for.
-        let holds_readers_back = self.level.is_at_least(HOLD_BACK_LEVEL).await
+        let holds_readers_back = self.features.has(Feature::HeldBackSubscriptions)
             && self.recent_kind(namespace, TREE).await?.is_some();
         let exists = match kind {
             TopicKind::Any => self.is_native_topic(namespace, name).await?,

@@ -10,10 +10,10 @@ use phalanx_gateway_amqp10_kit::hosts;
 use phalanx_gateway_amqp10_kit::port::forced;
 use phalanx_gateway_amqp10_kit::rabbitmq::Login;
 use phalanx_gateway_amqp10_kit::service_bus_jms::BusNamespace;
+use phalanx_levels::Feature;
 
 use crate::{Amqp10Gateway, Scope, State, rabbitmq};
 
-const FEATURE_LEVEL_MIN: u32 = 9;
 /// The caller of `allow_anonymous`.
 const ANONYMOUS: &str = "user:ANONYMOUS";
 
@@ -42,10 +42,8 @@ pub(crate) async fn admit(
         return Err(denied(&scope));
     }
     // Service Bus checks the level for each operation that needs one.
-    if service_bus.is_none()
-        && !state.level.has_reached(FEATURE_LEVEL_MIN).await.map_err(|error| forced(error.to_string()))?
-    {
-        let reason = format!("AMQP 1.0 needs feature level {FEATURE_LEVEL_MIN}: finish the upgrade.");
+    if service_bus.is_none() && !state.features.has(Feature::Amqp10) {
+        let reason = format!("AMQP 1.0 needs feature level {}: finish the upgrade.", Feature::Amqp10.level());
         return Err(Error::new(condition::NOT_IMPLEMENTED, reason));
     }
     if is_imported {

@@ -5,12 +5,13 @@ use std::sync::Arc;
 use bytes::Bytes;
 use phalanx_amqp10_wire::{Message as AmqpMessage, Value};
 use phalanx_client::headers::{dead_letter, sqs};
-use phalanx_client::limits::{LARGE_HEADERS_BYTES_MAX, LARGE_HEADERS_LEVEL};
+use phalanx_client::limits::LARGE_HEADERS_BYTES_MAX;
 use phalanx_client::{Message, ReturnReason};
 use phalanx_gateway::message_ids::{MessageIds, dead_letter_header};
 use phalanx_gateway_amqp10_kit::connection::Incoming;
 use phalanx_gateway_amqp10_kit::message::{check_header_bytes, jms, text_header};
 use phalanx_gateway_amqp10_kit::rabbitmq::retries;
+use phalanx_levels::Feature;
 
 use crate::overrides::Overrides;
 use crate::terminus::SourceQueue;
@@ -67,7 +68,7 @@ pub(crate) fn decode(scope: &Scope, transfer: &Incoming, overrides: Overrides) -
         return Err(Error::unauthorized(format!("The user-id is '{claimed}', but '{user}' is logged in.")));
     }
     let jms_dest = sent.message_annotations.get("x-opt-jms-dest").and_then(Value::as_i64);
-    let message = jms::to_native(sent, body_sections, scope.state.level.knows(LARGE_HEADERS_LEVEL))?;
+    let message = jms::to_native(sent, body_sections, scope.state.features.has(Feature::MessageLimits))?;
     check_header_bytes(&message, LARGE_HEADERS_BYTES_MAX)?;
     Ok(SentMessage { message, jms_dest })
 }

@@ -2,7 +2,8 @@
 //! filter is rejected.
 
 use phalanx_amqp10_wire::{Map, Source, Value};
-use phalanx_gateway_amqp10_kit::sql::{OPTIONS_LEVEL, USE_JAVA_NUMBERS, jms};
+use phalanx_gateway_amqp10_kit::sql::{USE_JAVA_NUMBERS, jms};
+use phalanx_levels::Feature;
 
 use crate::{Condition, Error, Scope};
 
@@ -54,7 +55,7 @@ impl Filters {
         scope: &Scope,
         source: Option<&str>,
     ) -> Result<(&'static str, String), Error> {
-        let has_options = !self.selector.is_empty() && scope.state.level.has_reached(OPTIONS_LEVEL).await?;
+        let has_options = !self.selector.is_empty() && scope.state.features.has(Feature::FilterOptions);
         let translate = if let Some(name) = source
             && self.selector.contains("JMSPriority")
             && (scope.connection.service_bus.is_some()

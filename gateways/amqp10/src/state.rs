@@ -9,7 +9,7 @@ use phalanx_amqp10_wire::Open;
 use phalanx_gateway::config::NodeSettings;
 use phalanx_gateway::message_ids::MessageIdCache;
 use phalanx_gateway::publish::{Publisher, UnroutedBooks};
-use phalanx_gateway::{Callers, FeatureLevel, Gateway as _, GatewayContext, Interfaces, MemoryPool};
+use phalanx_gateway::{Callers, Features, Gateway as _, GatewayContext, Interfaces, MemoryPool};
 use phalanx_gateway_amqp10_kit::clients::{Clients, ListedClient};
 use phalanx_gateway_amqp10_kit::names::Names;
 use phalanx_gateway_amqp10_kit::rabbitmq::{Broker, Listing, Login};
@@ -36,7 +36,7 @@ pub(crate) struct State {
     pub(crate) rabbitmq: Option<Arc<dyn Broker>>,
     /// The registry in which gateways that start after this one offer their interfaces.
     pub(crate) interfaces: Interfaces,
-    pub(crate) level: FeatureLevel,
+    pub(crate) features: Features,
     pub(crate) message_ids: MessageIdCache,
     pub(crate) names: Names,
     pub(crate) deleted_topics: DeletedTopics,
@@ -88,9 +88,9 @@ impl State {
             clients: Arc::new(Clients::new(Amqp10Gateway::NAME, context)),
             rabbitmq: context.interfaces.find(),
             interfaces: context.interfaces.clone(),
-            level: FeatureLevel::new(callers.own()),
+            features: callers.features().clone(),
             message_ids: MessageIdCache::new(&callers.own(), context.cluster_id.to_u128() as u64),
-            names: Names::new(callers.own()),
+            names: Names::new(callers.own(), callers.features().clone()),
             deleted_topics: DeletedTopics::default(),
             shutdown: context.shutdown.clone(),
             memory: context.node.memory.pool("delivery", Some(&metrics.delivery_bytes)),
@@ -138,7 +138,7 @@ impl Scope {
             return books;
         }
         known.retain(|_, books| books.strong_count() > 0);
-        let books = UnroutedBooks::new(client, self.state.shutdown.clone());
+        let books = UnroutedBooks::new(client, self.state.features.clone(), self.state.shutdown.clone());
         known.insert(namespace, Arc::downgrade(&books));
         books
     }

@@ -1,9 +1,5 @@
 //! The limits of the gateway and of the import.
 
-/// The cluster must have selectors, and all its nodes must know the headers of AMQP 1.0.
-pub(crate) const FEATURE_LEVEL_MIN: u32 = 9;
-/// Older gateways create a queue although its name is reserved, and do not export the reservation.
-pub(crate) const RESERVATIONS_LEVEL: u32 = 10;
 /// Open connections.
 pub(crate) const CONNECTIONS_MAX: usize = 10_000;
 /// Running gets, with those that clean up after a client that has gone.

@@ -9,7 +9,7 @@ use phalanx_client::Client;
 use phalanx_gateway::metrics::Metrics;
 use phalanx_gateway::relay::{RelayFailures, RelayMemory};
 use phalanx_gateway::{
-    Callers, Connections, FeatureLevel, Gateway as _, IncomingClients, MemoryPool, ObjectSource,
+    Callers, Connections, Features, Gateway as _, IncomingClients, MemoryPool, ObjectSource,
 };
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
@@ -37,7 +37,7 @@ pub(crate) struct GatewayState {
     pub(crate) callers: Callers,
     /// The client that calls the node under the gateway's own identity.
     pub(crate) own: Client,
-    pub(crate) level: Arc<FeatureLevel>,
+    pub(crate) features: Features,
     pub(crate) brokers: Brokers,
     pub(crate) health: HealthMonitor,
     pub(crate) connections: Connections,
@@ -72,17 +72,17 @@ impl KafkaGateway {
         let pool = |name, bytes| {
             settings.memory.pool_up_to(name, bytes, Some(&metrics.memory_bytes.with_label_values(&[name])))
         };
-        let level = Arc::new(FeatureLevel::new(own.clone()));
+        let features = callers.features().clone();
         Self(Arc::new(GatewayState {
             brokers: Brokers::new(&settings, own.clone()),
             health: HealthMonitor::new(own.clone()),
             connections: Connections::new(Self::NAME, settings.broker_id as u64, callers.clone()),
             group_configs: GroupConfigs::new(&settings, &own),
-            topics: Topics::new(own.clone(), Arc::clone(&level), settings.retention_check_interval_ms),
+            topics: Topics::new(own.clone(), features.clone(), settings.retention_check_interval_ms),
             fetch_sessions: FetchSessions::new(metrics.fetch_sessions.clone()),
             share_sessions: ShareSessions::new(own.clone(), settings.groups.share_sessions as usize),
             share_locks: GroupLocks::default(),
-            level,
+            features,
             staged: StagedTransactions::default(),
             conversions: Semaphore::new(CONVERSIONS_MAX),
             log_ends: LogEnds::new(own.clone(), metrics.followed_partitions.clone(), shutdown.clone()),

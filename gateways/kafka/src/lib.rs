@@ -28,7 +28,6 @@ mod config;
 mod connection;
 mod coordinator;
 mod error;
-mod feature_level;
 mod fetch_sessions;
 #[doc(hidden)]
 pub mod fuzzing;

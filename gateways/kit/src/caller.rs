@@ -10,6 +10,7 @@ use phalanx_client::{AccessAction, Client};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
+use crate::Features;
 use crate::access::{Caller, LoginError, LoginOrigin, Resource};
 
 /// Beginning of the queue names and record kinds that only [`Callers::own`] and administrators of the cluster
@@ -181,12 +182,19 @@ impl Directory for OpenDirectory {
 pub struct Callers {
     client: Client,
     directory: Arc<dyn Directory>,
+    features: Features,
 }
 
 impl Callers {
     /// `client` acts for callers without a name.
-    pub fn new(client: Client, directory: impl Directory) -> Self {
-        Self { client, directory: Arc::new(directory) }
+    pub fn new(client: Client, directory: impl Directory, features: Features) -> Self {
+        Self { client, directory: Arc::new(directory), features }
+    }
+
+    /// What the cluster can do.
+    #[must_use]
+    pub fn features(&self) -> &Features {
+        &self.features
     }
 
     /// Knows who may call.

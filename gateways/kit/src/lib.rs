@@ -37,7 +37,7 @@
 //! | have all its records in memory, or hear of their changes | [`RecordMirror`] | rules for routing |
 //! | make one call at a time for each of many targets | [`KeyedBatcher`] | appending to logs |
 //! | do a job on one node only, until another takes over | [`Election`] | coordinating clients |
-//! | store something that older nodes must not meet | [`FeatureLevel`] | a new kind of record |
+//! | store something that older nodes must not meet | [`Callers::features`] | a new kind of record |
 //!
 //! This crate knows the public API and no protocol. It does not know the server: `host` connects both.
 #![deny(missing_docs)]
@@ -50,7 +50,7 @@ pub mod config;
 mod connections;
 pub mod deliver;
 mod election;
-mod feature_level;
+mod features;
 mod first_bytes;
 mod gateway;
 pub mod http;
@@ -84,7 +84,7 @@ pub use caller::{AccessKey, Callers, Directory, NodeCertificates, OpenDirectory,
 pub use cluster_health::is_cluster_serving;
 pub use connections::{ConnectionGuard, Connections, ConsumerGuard};
 pub use election::{Election, ElectionState};
-pub use feature_level::{BOOKS_LEVEL, FeatureLevel};
+pub use features::Features;
 pub use first_bytes::{FirstBytes, PortState};
 pub use gateway::{
     Environment, Gateway, GatewayContext, Listener, ListenerSpec, PART_MARK, Records, Transport,

@@ -2,9 +2,7 @@
 
 use futures::future::BoxFuture;
 use phalanx_client::Error;
-
-/// Versions that know this feature level leave settings dormant. Earlier ones put them into effect.
-pub const DORMANT_SETTINGS_LEVEL: u32 = 10;
+use phalanx_levels::Feature;
 
 /// What [`Gateway::preview_upgrade`](crate::Gateway::preview_upgrade) returns.
 pub type UpgradePreview = BoxFuture<'static, Result<Vec<UpgradeNote>, Error>>;
@@ -33,10 +31,10 @@ pub struct UpgradeNote {
 }
 
 impl LevelStep {
-    /// Whether the cluster gets this level by the step.
+    /// Whether the cluster gets this feature by the step.
     #[must_use]
-    pub fn reaches(self, level: u32) -> bool {
-        self.from < level && level <= self.to
+    pub fn reaches(self, feature: Feature) -> bool {
+        !feature.is_in(self.from) && feature.is_in(self.to)
     }
 }
 

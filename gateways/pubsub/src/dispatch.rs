@@ -91,7 +91,7 @@ impl Dispatcher {
 
     pub(crate) async fn admit(&self, method: &Method, head: &Parts) -> Result<Call, Status> {
         let caller = login::authenticate(&self.state.callers, head).await?;
-        self.state.require_level().await?;
+        self.state.require_level()?;
         Ok(Call::new(Arc::clone(&self.state), caller, method.name))
     }
 

@@ -5,27 +5,24 @@ use phalanx_gateway::config::NodeSettings;
 use phalanx_gateway::message_ids::MessageIdCache;
 use phalanx_gateway::publish::Publisher;
 use phalanx_gateway::push::AllowedHosts;
-use phalanx_gateway::{Callers, FeatureLevel, GatewayContext, MemoryPool};
+use phalanx_gateway::{Callers, Features, GatewayContext, MemoryPool};
+use phalanx_levels::Feature;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tonic::Status;
 
 use crate::Settings;
 use crate::acks::Receipts;
-use crate::errors::OrStatus as _;
 use crate::lookups::Lookups;
 use crate::push::Push;
 use crate::schemas::Schemas;
-
-/// The level from which subscriptions have names of their own.
-const FEATURE_LEVEL: u32 = 9;
 
 pub(crate) struct State {
     pub(crate) settings: Settings,
     pub(crate) node: NodeSettings,
     pub(crate) cluster_id: Id,
     pub(crate) callers: Callers,
-    pub(crate) level: FeatureLevel,
+    pub(crate) features: Features,
     pub(crate) publisher: Publisher,
     pub(crate) lookups: Lookups,
     pub(crate) message_ids: MessageIdCache,
@@ -48,7 +45,7 @@ impl State {
             node: context.node.clone(),
             cluster_id: context.cluster_id,
             callers: callers.clone(),
-            level: FeatureLevel::new(callers.own()),
+            features: callers.features().clone(),
             message_ids: MessageIdCache::new(&callers.own(), context.cluster_id.to_u128() as u64),
             publisher: Publisher::new(context.node.memory.pool("calls", None), context.shutdown.clone()),
             lookups: Lookups::default(),
@@ -62,11 +59,12 @@ impl State {
         }
     }
 
-    pub(crate) async fn require_level(&self) -> Result<(), Status> {
-        if !self.level.has_reached(FEATURE_LEVEL).await.or_status()? {
+    pub(crate) fn require_level(&self) -> Result<(), Status> {
+        if !self.features.has(Feature::PubSub) {
             return Err(Status::failed_precondition(format!(
-                "Pub/Sub needs feature level {FEATURE_LEVEL}: upgrade all nodes, and then run \
-                 `phalanx cluster upgrade`."
+                "Pub/Sub needs feature level {}: upgrade all nodes, and then run \
+                 `phalanx cluster upgrade`.",
+                Feature::PubSub.level()
             )));
         }
         Ok(())

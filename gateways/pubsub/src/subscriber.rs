@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use phalanx_client::{AccessAction, Client, Error, ReceivedMessage};
 use phalanx_gateway::Resource;
+use phalanx_levels::Feature;
 use tonic::{Code, Status};
 
 use crate::acks::{AckIds, Holder, Receipts};
@@ -12,9 +13,6 @@ use crate::message::DeliveryForm;
 use crate::names::{SubscriptionName, queue_of};
 use crate::subscriptions::{self, Subscription};
 use crate::{Call, api};
-
-/// The level from which an ack id belongs to its subscription.
-const SCOPED_ACK_IDS_LEVEL: u32 = 10;
 
 /// A caller who may receive from a subscription.
 pub(crate) struct Subscriber {
@@ -52,7 +50,7 @@ impl Subscriber {
         }
         let form = DeliveryForm::of(&call.state, &subscription).await?;
         let receipts = call.state.receipts.clone();
-        let is_scoped = call.state.level.is_at_least(SCOPED_ACK_IDS_LEVEL).await;
+        let is_scoped = call.state.features.has(Feature::ScopedAckIds);
         let ack_ids = AckIds::new(call.state.cluster_id, client.namespace(), &queue, is_scoped);
         Ok(Self { subscription, client, ack_ids, receipts, form })
     }

@@ -6,7 +6,7 @@ use futures::future::BoxFuture;
 use phalanx_client::{Client, Id};
 use phalanx_gateway::config::NodeSettings;
 use phalanx_gateway::metrics::Metrics;
-use phalanx_gateway::{Caller, Callers, GatewayContext, OpenDirectory};
+use phalanx_gateway::{Caller, Callers, Features, GatewayContext, OpenDirectory};
 use tokio_util::sync::CancellationToken;
 
 use crate::{Scope, Settings, State, emulator};
@@ -40,9 +40,10 @@ impl EmulatorConfig {
     /// Why one of them was not created.
     pub fn load(self, client: Client) -> BoxFuture<'static, Result<(), String>> {
         Box::pin(async move {
+            let features = Features::read(&client).await.map_err(|error| error.to_string())?;
             let context = GatewayContext {
                 listeners: Vec::new(),
-                callers: Callers::new(client, OpenDirectory),
+                callers: Callers::new(client, OpenDirectory, features),
                 metrics: Metrics::default(),
                 shutdown: CancellationToken::new(),
                 node: NodeSettings::default(),

@@ -8,6 +8,7 @@ use phalanx_client::{AccessAction, Message, Peeked, ReceivedMessage, ReturnReaso
 use phalanx_gateway_amqp10_kit::message::jms;
 use phalanx_gateway_amqp10_kit::service_bus_jms::{Answer, BusEntity, BusForm};
 use phalanx_gateway_amqp10_kit::subscriber::deciding_action;
+use phalanx_levels::Feature;
 
 use crate::address::Address;
 use crate::entity::{self, Entity, EntityKind};
@@ -15,9 +16,6 @@ use crate::locks::{self, Action, Settlement, settlement};
 use crate::message::{DeliveryForm, SCHEDULED_ENQUEUE_TIME};
 use crate::send::Destination;
 use crate::{Error, Scope, receive};
-
-/// Older gateways would show receivers the header that has the priority for selectors.
-const PRIORITY_HEADER_LEVEL: u32 = 10;
 
 pub(crate) struct JmsEntity {
     scope: Scope,
@@ -66,7 +64,7 @@ impl BusEntity for JmsEntity {
     fn prepare<'a>(&'a self, payload: &'a Bytes) -> Answer<'a, Message> {
         Box::pin(async move {
             let destination = Destination::resolve(&self.scope, &self.entity.address).await?;
-            let with_priority = self.scope.state.level.is_at_least(PRIORITY_HEADER_LEVEL).await;
+            let with_priority = self.scope.state.features.has(Feature::IgnoredPriorities);
             let (mut sent, body_sections) = AmqpMessage::decode_keeping_body(payload)?;
             let mut payload = payload.clone();
             if let Some(due_ms) = sent.message_annotations.get(jms::DELIVERY_TIME).and_then(time_of) {

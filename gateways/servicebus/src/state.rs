@@ -8,7 +8,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use phalanx_gateway::config::NodeSettings;
 use phalanx_gateway::message_ids::MessageIdCache;
 use phalanx_gateway::publish::Publisher;
-use phalanx_gateway::{Caller, Callers, FeatureLevel, Gateway as _, GatewayContext, Interfaces, MemoryPool};
+use phalanx_gateway::{Caller, Callers, Features, Gateway as _, GatewayContext, Interfaces, MemoryPool};
 use phalanx_gateway_amqp10_kit::clients::{Clients, ListedClient};
 use phalanx_gateway_amqp10_kit::send::{Intake, Recovery};
 use phalanx_gateway_amqp10_kit::transactions::Transactions;
@@ -24,7 +24,7 @@ pub(crate) struct State {
     pub(crate) interfaces: Interfaces,
     pub(crate) clients: Arc<Clients>,
     pub(crate) entities: crate::entity::Entities,
-    pub(crate) level: FeatureLevel,
+    pub(crate) features: Features,
     pub(crate) intake: Intake,
     pub(crate) rule_locks: crate::rules::RuleLocks,
     pub(crate) message_ids: MessageIdCache,
@@ -69,7 +69,7 @@ impl State {
             interfaces: context.interfaces.clone(),
             clients: Arc::new(Clients::new(ServiceBusGateway::NAME, context)),
             entities: crate::entity::Entities::default(),
-            level: FeatureLevel::new(callers.own()),
+            features: callers.features().clone(),
             intake: Intake {
                 publisher: Publisher::new(context.node.memory.pool("calls", None), context.shutdown.clone()),
                 memory: context.node.memory.pool("encoded", None),

@@ -12,7 +12,7 @@ use phalanx_gateway::http::{Guard, HttpLimits, HttpServer, Login, Refusal, Respo
 use phalanx_gateway::message_ids::{MessageIdCache, uuid};
 use phalanx_gateway::metrics::Metrics;
 use phalanx_gateway::publish::Publisher;
-use phalanx_gateway::{Callers, FeatureLevel, IncomingClients, accept};
+use phalanx_gateway::{Callers, Features, IncomingClients, accept};
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -54,7 +54,7 @@ pub(crate) struct State {
     pub(crate) locations: LocationCache,
     pub(crate) message_ids: MessageIdCache,
     pub(crate) sender_key: SenderKeyCache,
-    pub(crate) level: FeatureLevel,
+    pub(crate) features: Features,
     pub(crate) sns: sns::SnsState,
     /// Receives that may still wait for messages.
     pub(crate) long_polls: Arc<Semaphore>,
@@ -78,7 +78,7 @@ impl SqsGateway {
         Self(Arc::new(State {
             message_ids: MessageIdCache::new(&callers.own(), settings.id_salt),
             sender_key: SenderKeyCache::default(),
-            level: FeatureLevel::new(callers.own()),
+            features: callers.features().clone(),
             publisher: Publisher::new(settings.memory.pool("calls", None), shutdown.clone()),
             sns: sns::SnsState::new(&callers, &settings, shutdown.clone()),
             settings,

@@ -19,7 +19,7 @@ use phalanx_gateway::config::NodeSettings;
 use phalanx_gateway::metrics::Metrics;
 use phalanx_gateway::objects::Objects;
 use phalanx_gateway::{
-    Accepted, Callers, Directory, Gateway, GatewayContext, IncomingClients, Listener, ObjectServer,
+    Accepted, Callers, Directory, Features, Gateway, GatewayContext, IncomingClients, Listener, ObjectServer,
     ObjectSlot, ObjectSource, Peer, PortState, Protocol,
 };
 pub use phalanx_memory::{MemoryBroker, MemoryCluster};
@@ -166,7 +166,7 @@ impl GatewayHandle {
             connections,
         };
         let parts = GatewayParts {
-            callers: Callers::new(native.clone(), directory),
+            callers: Callers::new(native.clone(), directory, Features::newest()),
             metrics: handle.metrics.clone(),
             shutdown: handle.shutdown.clone(),
             incoming: incoming.boxed(),

@@ -31,7 +31,7 @@ pub use queue::{DEAD_LETTER, DeclaredQueue, DeclaredSource, DeclaredStandalone};
 pub use resource::{Resource, ResourceKind};
 pub use schedule::DeclaredSchedule;
 pub use topic::{DeclaredBinding, DeclaredTopic};
-pub use unknown_settings::{KNOWN_LEVEL, SECTIONS_LEVEL, level_of_keys};
+pub use unknown_settings::{KNOWN_LEVEL, level_of_keys};
 
 /// The section of policies.
 pub const POLICY: &str = "policy";

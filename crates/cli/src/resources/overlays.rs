@@ -5,10 +5,11 @@ use std::collections::BTreeMap;
 use phalanx_formats::settings::{SETTINGS, Setting, SettingValues};
 use phalanx_gateway::catalog_objects::OVERLAY_KEY;
 use phalanx_gateway::objects::{Definition, Spec};
+use phalanx_levels::Feature;
 use serde::de::DeserializeSeed as _;
 use serde_json::{Value, json};
 
-use super::{ResourceFile, SECTIONS_LEVEL};
+use super::ResourceFile;
 
 /// A table of native settings, with the keys that lead to it.
 type OverlayTable<'a> = (Vec<&'a str>, &'a Spec);
@@ -38,7 +39,7 @@ impl ResourceFile {
         protocol: &str,
         current: &[Definition],
     ) -> BTreeMap<&'static str, u32> {
-        let known_level = self.known_level.unwrap_or(SECTIONS_LEVEL);
+        let known_level = self.known_level.unwrap_or(Feature::FileSections.level());
         let mut kept = BTreeMap::new();
         for (kind, objects) in self.objects.get_mut(protocol).into_iter().flatten() {
             let of_kind = current.iter().filter(|one| one.kind == *kind);
@@ -100,7 +101,7 @@ mod tests {
     fn a_newer_native_setting_of_an_object_does_not_make_an_older_export_newer() {
         let queue = json!({ "name": "q", "phalanx": { "refuses_forwarded": "" } });
         let keys = json!({ "servicebus": { "queue": [queue] } });
-        assert_eq!(level_of_keys(&keys), SECTIONS_LEVEL);
+        assert_eq!(level_of_keys(&keys), Feature::FileSections.level());
         let mut file: ResourceFile = serde_json::from_str(&keys.to_string()).unwrap();
         let current = [Definition::new("queue", "q", file.objects["servicebus"]["queue"][0].spec.clone())];
         assert!(file.keep_unknown_overlays("servicebus", &current).is_empty());

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use phalanx_client::QueueSettings;
 use phalanx_formats::settings::{SETTINGS, Setting, SettingValues};
 use phalanx_gateway::catalog_objects::OVERLAY_KEY;
+use phalanx_levels::Feature;
 use phalanx_proto::v1;
 use serde_json::Value;
 
@@ -15,10 +16,6 @@ use super::{ResourceFile, ResourceKind};
 
 /// The key with which a file says up to which feature level it knows the settings.
 pub const KNOWN_LEVEL: &str = "known_level";
-/// The feature level of the release that brought annotations.
-const ANNOTATIONS_LEVEL: u32 = 8;
-/// The feature level of the release that brought all sections but `queue` and `topic`.
-pub const SECTIONS_LEVEL: u32 = 9;
 
 /// The newest feature level that the keys of a file show, also those with an empty value.
 pub fn level_of_keys(file: &Value) -> u32 {
@@ -26,16 +23,16 @@ pub fn level_of_keys(file: &Value) -> u32 {
         "namespace" => 1,
         "queue" => level_of_tables(ResourceKind::Queue, value),
         "topic" => level_of_tables(ResourceKind::Topic, value),
-        "namespaces" => level_of_keys(value).max(SECTIONS_LEVEL),
+        "namespaces" => level_of_keys(value).max(Feature::FileSections.level()),
         KNOWN_LEVEL => value.as_u64().map_or(1, |level| u32::try_from(level).unwrap_or(u32::MAX)),
-        _ => level_of_tables(ResourceKind::Queue, value).max(SECTIONS_LEVEL),
+        _ => level_of_tables(ResourceKind::Queue, value).max(Feature::FileSections.level()),
     })
 }
 
 fn level_of_tables(kind: ResourceKind, tables: &Value) -> u32 {
     highest(tables, &|key, value| match key {
-        "annotations" => ANNOTATIONS_LEVEL,
-        "colocate_with" | "external" => SECTIONS_LEVEL,
+        "annotations" => Feature::BaseSettings.level(),
+        "colocate_with" | "external" => Feature::FileSections.level(),
         // The gateways write these tables, so an older command line exports newer settings in them.
         _ if key.starts_with(OVERLAY_KEY) => 1,
         _ => match SETTINGS.iter().find(|setting| setting.key == key) {
@@ -56,7 +53,11 @@ fn highest(tables: &Value, level: &dyn Fn(&str, &Value) -> u32) -> u32 {
 
 fn level_of(kind: ResourceKind, setting: &Setting) -> u32 {
     // Topics got this setting later than queues.
-    if kind == ResourceKind::Topic && setting.key == "expires" { SECTIONS_LEVEL } else { setting.level }
+    if kind == ResourceKind::Topic && setting.key == "expires" {
+        Feature::FileSections.level()
+    } else {
+        setting.level
+    }
 }
 
 /// Whether a setting, combined with `others`, makes messages get discarded sooner.
@@ -90,7 +91,7 @@ impl ResourceFile {
         drop(all);
         let objects = self.objects.values().flat_map(BTreeMap::values).flatten();
         let level = level.max(objects.filter_map(|object| overlay_level(&object.spec)).max());
-        self.known_level = level.filter(|level| *level > SECTIONS_LEVEL);
+        self.known_level = level.filter(|level| *level > Feature::FileSections.level());
     }
 
     /// Copies from `current` the settings that this file cannot express. `exported` is what an export would

@@ -7,7 +7,7 @@ use futures::future::BoxFuture;
 use http::{Method, StatusCode};
 use parking_lot::Mutex;
 use phalanx_console::SignIn;
-use phalanx_gateway::{AccessKey, Caller, Callers, Directory, LoginError};
+use phalanx_gateway::{AccessKey, Caller, Callers, Directory, Features, LoginError};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -49,7 +49,11 @@ const ANN: [(&str, &str); 2] = [("user", " user:ann "), ("password", "first")];
 
 async fn with_ann() -> (Visitor, OneUser) {
     let directory = OneUser::default();
-    (Visitor::with(|client| SignIn::Accounts(Callers::new(client, directory.clone()))).await, directory)
+    (
+        Visitor::with(|client| SignIn::Accounts(Callers::new(client, directory.clone(), Features::newest())))
+            .await,
+        directory,
+    )
 }
 
 #[tokio::test]

@@ -8,7 +8,7 @@ use http::{Request, StatusCode};
 use parking_lot::Mutex;
 use phalanx_client::Client;
 use phalanx_console::{Console, ConsoleOptions, SignIn, SingleSignOn};
-use phalanx_gateway::{AccessKey, Caller, Callers, Directory, LoginError, LoginOrigin};
+use phalanx_gateway::{AccessKey, Caller, Callers, Directory, Features, LoginError, LoginOrigin};
 use phalanx_memory::MemoryBroker;
 use phalanx_oidc::login::LoginClient;
 use serde_json::json;
@@ -63,7 +63,7 @@ impl TwoConsoles {
             options.instance.push_str(instance);
             options.is_tls = instance == "1";
             options.single_sign_on = Some(SingleSignOn::new(login, "", "c"));
-            let callers = Callers::new(client.clone(), directory.clone());
+            let callers = Callers::new(client.clone(), directory.clone(), Features::newest());
             Console::new(options, SignIn::Accounts(callers), CancellationToken::new())
         });
         Self { issuer, consoles, directory, client, _broker: broker }

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use futures::{FutureExt as _, StreamExt as _};
-use phalanx_gateway::Callers;
 use phalanx_gateway::metrics::Metrics;
 use phalanx_server::net::transport::{BoundListener, Listen};
 use phalanx_server::node::platform::Platform;
@@ -73,10 +72,9 @@ impl EmbeddedNode {
     /// # Errors
     /// No client can be made.
     pub fn connect(&self) -> Result<DevConnection, Error> {
-        let client = local_client(&self.node)?;
         Ok(DevConnection {
-            callers: Callers::new(client.clone(), NodeDirectory::of(&self.node)),
-            client,
+            client: local_client(&self.node)?,
+            directory: Some(NodeDirectory::of(&self.node)),
             gateway_metrics: Arc::clone(&self.gateway_metrics),
         })
     }

@@ -13,9 +13,10 @@ use futures::future::BoxFuture;
 use phalanx_client::{Client, Id};
 use phalanx_console::{ConsoleOptions, SignIn};
 use phalanx_gateway::metrics::Metrics;
-use phalanx_gateway::{Callers, OpenDirectory};
+use phalanx_gateway::{Callers, Features, OpenDirectory};
 use phalanx_server::auth::access::weak_password_warning;
 
+use crate::directory::NodeDirectory;
 use crate::services::channel_settings;
 use crate::{Binder, Error, Services, console};
 
@@ -28,7 +29,8 @@ pub use selection::Selection;
 pub struct DevConnection {
     /// Calls without a name: the nodes take everybody.
     pub client: Client,
-    callers: Callers,
+    /// `None`: the nodes are in other processes.
+    directory: Option<NodeDirectory>,
     /// What a node in this process adds to its `/metrics`.
     gateway_metrics: Arc<OnceLock<Metrics>>,
 }
@@ -43,11 +45,7 @@ impl DevConnection {
         let builder = Client::builder().addresses(addresses).channel(channel_settings());
         let client = builder.go_to_leader(advertised_as_given).build();
         let client = client.map_err(|error| Error::of("gateways", error))?;
-        Ok(Self {
-            callers: Callers::new(client.clone(), OpenDirectory),
-            client,
-            gateway_metrics: Arc::default(),
-        })
+        Ok(Self { client, directory: None, gateway_metrics: Arc::default() })
     }
 
     /// Starts the gateways and the console, and returns the console's address. `server` is the node that
@@ -64,6 +62,13 @@ impl DevConnection {
     ) -> BoxFuture<'a, Result<String, Error>> {
         Box::pin(async move {
             let status = self.client.admin().status().await.map_err(|error| Error::of("gateways", error))?;
+            let features =
+                Features::read(&self.client).await.map_err(|error| Error::of("gateways", error))?;
+            services.spawn(features.clone().follow(self.client.clone()));
+            let callers = match self.directory.clone() {
+                Some(directory) => Callers::new(self.client.clone(), directory, features),
+                None => Callers::new(self.client.clone(), OpenDirectory, features),
+            };
             // Always on loopback: any web page that a colleague opens could reach an open console.
             let listener = if gateways.prefers_customary_ports {
                 console::bind_default(binder).await
@@ -77,7 +82,7 @@ impl DevConnection {
             options.cluster_name = "dev".to_owned();
             options.server = server;
             services.serve_console(options, SignIn::Open(self.client.clone()), listener);
-            gateways.start(services, &self.callers, status.cluster_id.unwrap_or(Id::from_u128(0))).await?;
+            gateways.start(services, &callers, status.cluster_id.unwrap_or(Id::from_u128(0))).await?;
             self.gateway_metrics.get_or_init(|| services.metrics.clone());
             Ok(address)
         })

@@ -9,6 +9,7 @@ use phalanx_gateway::Reservation;
 use phalanx_gateway::deliver::{Feed, Flow, Tenure, process_consumer_id};
 use phalanx_gateway::metrics::GaugeGuard;
 use phalanx_gateway::objects::Stored;
+use phalanx_levels::Feature;
 use tokio::time::Instant;
 
 use super::consumer_set::{ConsumerState, Credit, QueueConsumer, Run, window};
@@ -36,8 +37,6 @@ use crate::topology::{QueueStatus, RESUME};
 const DELIVERIES_PER_TURN: u64 = 512;
 /// Pause before a consumer asks again for a queue that is in exclusive use.
 const EXCLUSIVE_PAUSE: Duration = Duration::from_millis(250);
-/// Below this feature level, a cancelled consumer counts until its deliveries are settled.
-const RETIRE_LEVEL: u32 = 10;
 
 impl Channel {
     pub(super) fn set_qos(&mut self, qos: &BasicQos) -> Result<(), ReplyError> {
@@ -77,7 +76,7 @@ impl Channel {
 
     pub(super) async fn cancel(&mut self, BasicCancel { consumer_tag, no_wait }: BasicCancel) {
         self.reply_consumer.take_if(|(tag, _)| *tag == consumer_tag);
-        let may_retire = self.connection.session.level().is_at_least(RETIRE_LEVEL).await;
+        let may_retire = self.connection.session.features().has(Feature::RetiredConsumers);
         Box::pin(self.consumers.cancel(&consumer_tag, may_retire)).await;
         self.consumers.flush().await;
         self.edit_listing(|entry| _ = entry.consumers.remove(&consumer_tag));

@@ -10,6 +10,7 @@ use std::time::Duration;
 use phalanx_client::{Client, Error, Id, SettleItem};
 use phalanx_gateway::is_transient;
 use phalanx_gateway_amqp10_kit::rabbitmq::retries::{self, UncountedReturn};
+use phalanx_levels::Feature;
 
 use super::consumer_set::Credit;
 use super::settle::{Disposition, Origin, Unacked, unknown_tag};
@@ -18,8 +19,6 @@ use crate::error::ReplyError;
 
 /// When its [`LastNacks`] has this many queues, a channel waits for their steps and clears it.
 const QUEUES_MAX: usize = 256;
-/// The feature level from which a queue delivers nothing between the nacks of a transaction.
-const JOINT_RETURNS_LEVEL: u32 = 10;
 /// Most deliveries that a transaction settles.
 const JOINT_RETURNS_MAX: usize = 65_536;
 
@@ -133,7 +132,7 @@ impl Channel {
                 }
             }
         }
-        if by_queue.is_empty() || !connection.session.level().is_at_least(JOINT_RETURNS_LEVEL).await {
+        if by_queue.is_empty() || !connection.session.features().has(Feature::JointReturns) {
             return;
         }
         // Until they have stopped, the channel's own consumers would get some of the messages.

@@ -62,7 +62,7 @@ impl Channel {
         } else {
             find_targets(&self.connection, &mut message, received_at).await?
         };
-        let mut message = message.into_stored(session.level()).await?;
+        let mut message = message.into_stored(session.features())?;
         if targets.iter().any(|target| target.frees_id) {
             // An ack that came before this message may free its id.
             self.flush_settles().await;

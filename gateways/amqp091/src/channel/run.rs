@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use phalanx_client::EncodedMessage;
+use phalanx_levels::Feature;
 use tokio::time::Instant;
 
 use super::settle::Disposition;
@@ -13,7 +14,6 @@ use crate::codec::run::{PublishView, RunItem};
 use crate::connection::Charge;
 use crate::error::ReplyError;
 use crate::limits::COMMAND_OVERHEAD_BYTES;
-use crate::message::NEWER_HEADERS_LEVEL;
 use crate::message::encode::PlainPublish;
 use crate::publish::{ENTRY_BYTES, REPLY_TO, Target};
 
@@ -125,7 +125,7 @@ impl Channel {
             properties.user_id.is_none_or(|claimed| claimed == self.connection.entry.user.as_bytes())
                 && properties.reply_to != Some(REPLY_TO.as_bytes())
                 && (properties.message_id.is_none()
-                    || self.connection.session.level().knows(NEWER_HEADERS_LEVEL))
+                    || self.connection.session.features().has(Feature::RabbitHeaders))
         })
     }
 

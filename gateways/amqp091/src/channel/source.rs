@@ -7,6 +7,7 @@ use bytes::BytesMut;
 use phalanx_client::{EncodedDelivery, Message, ReceivedMessage, ReturnReason};
 use phalanx_gateway::message_ids::MessageIds;
 use phalanx_gateway_amqp10_kit::rabbitmq::retries;
+use phalanx_levels::Feature;
 
 use crate::codec::delivery::Envelope;
 use crate::gateway::GatewayState;
@@ -16,8 +17,6 @@ use crate::topology::{QueueStatus, Session};
 
 /// Longest wait for the catalog. Deliveries then proceed without message ids.
 const IDS_WAIT: Duration = Duration::from_secs(2);
-/// A release can have a delay if its consumer began at this feature level or a later one.
-const DELAYED_RELEASE_LEVEL: u32 = 10;
 
 pub(super) struct DeliverySource {
     uid: u64,
@@ -38,7 +37,7 @@ pub(super) fn is_redelivered(attempt: u32, returned: Option<ReturnReason>, retry
 impl DeliverySource {
     pub(super) async fn of(gateway: &GatewayState, session: &Session, queue: &QueueStatus) -> Self {
         let ids = tokio::time::timeout(IDS_WAIT, gateway.message_ids.ids(queue.uid)).await;
-        let can_delay_releases = queue.is_quorum && session.level().is_at_least(DELAYED_RELEASE_LEVEL).await;
+        let can_delay_releases = queue.is_quorum && session.features().has(Feature::DelayedReleases);
         let delay = queue.retry.and_then(|retry| session.queues().retry_delay(&queue.name, retry, false, 0));
         Self {
             uid: queue.uid,

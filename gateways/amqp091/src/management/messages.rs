@@ -54,7 +54,7 @@ pub(crate) async fn publish(
     mut message: AmqpMessage,
 ) -> Result<bool> {
     let targets = Target::find_all(session, &mut message, Instant::now()).await?;
-    let message = message.into_stored(session.level()).await?;
+    let message = message.into_stored(session.features())?;
     let mut is_routed = false;
     let mut refusal = None;
     for target in targets {

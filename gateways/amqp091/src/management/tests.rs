@@ -5,7 +5,7 @@ mod cluster;
 use std::time::Duration;
 
 use phalanx_gateway::metrics::Metrics;
-use phalanx_gateway::{Callers, MemoryPool, OpenDirectory};
+use phalanx_gateway::{Callers, Features, MemoryPool, OpenDirectory};
 use phalanx_memory::MemoryBroker;
 use serde_json::{Value, json};
 
@@ -18,7 +18,7 @@ struct Fixture {
 }
 
 fn api_over(client: phalanx_client::Client) -> ManagementApi {
-    let callers = Callers::new(client, OpenDirectory);
+    let callers = Callers::new(client, OpenDirectory, Features::newest());
     let settings =
         Settings { listeners: vec![("amqp", ([127, 0, 0, 1], 5672).into())], ..Settings::default() };
     let gateway = AmqpGateway::new(settings, callers, &Metrics::default(), CancellationToken::new());

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 use phalanx_client::{Access, Admin, Error};
+use phalanx_levels::Feature;
 use serde_json::{Value, json};
 
 use super::call::Call;
@@ -11,7 +12,7 @@ use super::fields::Fields;
 use super::reply::{ApiError, Reply, Result};
 use super::{permissions, tags};
 use crate::topology::Topology;
-use crate::users::{PasswordHash, USER_RECORDS_LEVEL, UserRecord, UserRecords};
+use crate::users::{PasswordHash, UserRecord, UserRecords};
 
 const PREFIX: &str = "user:";
 /// The cluster's limits, which it cannot check in a derived password.
@@ -50,7 +51,7 @@ pub(super) async fn answer(call: &Call<'_>, path: &[&str]) -> Result<Reply> {
                     "a password cannot be cleared: set another, or delete the user",
                 ));
             }
-            users.put(&known, name, &fields, users.read_hash(name, &fields).await?).await?;
+            users.put(&known, name, &fields, users.read_hash(name, &fields)?).await?;
             if let Some(warning) = tags::warning(&fields.tags()?) {
                 tracing::warn!(user = ?name, "{warning}");
                 call.warn(warning);
@@ -153,7 +154,7 @@ impl Users {
     }
 
     /// The hash that stands in place of a password.
-    pub(super) async fn read_hash(&self, name: &str, fields: &Fields) -> Result<Option<PasswordHash>> {
+    pub(super) fn read_hash(&self, name: &str, fields: &Fields) -> Result<Option<PasswordHash>> {
         let hash = fields.text("password_hash")?.filter(|hash| !hash.is_empty());
         let (Some(hash), None) = (hash, password(fields)?) else { return Ok(None) };
         let refusal = |why: &str| ApiError::bad_request(hash_refusal(name, why));
@@ -161,8 +162,8 @@ impl Users {
         if name == "guest" && !self.is_dev {
             return Err(refusal("RabbitMQ lets 'guest' in only on loopback, and Phalanx has no such limit"));
         }
-        if !self.records.are_kept().await? {
-            return Err(refusal(&format!("it needs feature level {USER_RECORDS_LEVEL}")));
+        if !self.records.are_kept() {
+            return Err(refusal(&format!("it needs feature level {}", Feature::UserRecords.level())));
         }
         PasswordHash::parse(hash, fields.text("hashing_algorithm")?).map(Some).map_err(refusal)
     }

@@ -17,8 +17,8 @@ use phalanx_client::Message;
 use phalanx_client::headers::amqp091::TRAIL;
 use phalanx_client::headers::dead_letter::HISTORY;
 use phalanx_client::headers::sqs::TOPIC_MESSAGE_ID;
-use phalanx_client::limits::LARGE_HEADERS_LEVEL;
-use phalanx_gateway::FeatureLevel;
+use phalanx_gateway::Features;
+use phalanx_levels::Feature;
 
 use crate::codec::{FieldTable, FieldValue, Properties, SHORT_STRING_BYTES_MAX, routing_key};
 use crate::error::{ReplyError, precondition_failed};
@@ -31,9 +31,6 @@ pub(crate) const DEDUPLICATION_HEADER: &str = "x-deduplication-header";
 /// Separates the exchange from a non-UTF-8 routing key in the exchange header. This byte never occurs in
 /// UTF-8.
 const BINARY_KEY_SEPARATOR: u8 = 0xff;
-
-/// Older gateways would show the headers with the blind keys and the id to consumers.
-pub(crate) const NEWER_HEADERS_LEVEL: u32 = 9;
 
 /// A message as it is published and delivered.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -69,13 +66,13 @@ impl AmqpMessage {
     }
 
     /// The message to store. The caller lowers its priority to what the queue allows.
-    pub(crate) async fn into_stored(mut self, level: &FeatureLevel) -> Result<Message, ReplyError> {
+    pub(crate) fn into_stored(mut self, features: &Features) -> Result<Message, ReplyError> {
         let has_newer_headers = self.properties.message_id.is_some() || !self.blind_keys.is_empty();
-        let is_too_new = has_newer_headers && !level.is_at_least(NEWER_HEADERS_LEVEL).await;
+        let is_too_new = has_newer_headers && !features.has(Feature::RabbitHeaders);
         if is_too_new {
             self.blind_keys.clear();
         }
-        if level.knows(LARGE_HEADERS_LEVEL) {
+        if features.has(Feature::MessageLimits) {
             return self.into_message();
         }
         let mut message = self.into_message_within(PROPERTIES_BYTES_MAX)?;
@@ -84,8 +81,7 @@ impl AmqpMessage {
         }
         let bytes_of = |name: &str| message.headers.get(name).map_or(0, Bytes::len);
         let size = bytes_of(headers::PROPERTIES) + bytes_of(headers::BLIND_KEYS);
-        // In doubt the cluster decides, because a refusal loses a message that has no confirm.
-        if size > PROPERTIES_BYTES_MAX && matches!(level.has_reached(LARGE_HEADERS_LEVEL).await, Ok(false)) {
+        if size > PROPERTIES_BYTES_MAX {
             return Err(precondition_failed(format!(
                 "size {size} of properties and headers is larger than max size {PROPERTIES_BYTES_MAX}"
             )));

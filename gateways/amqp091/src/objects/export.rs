@@ -24,7 +24,7 @@ pub(super) async fn all_of(session: &Session) -> Result<Export> {
                 left_out.entry(("queue", reason)).or_default().push(queue.base.name);
                 continue;
             }
-            queue_definitions.push(queues::definition(session, &queue, &declared).await?);
+            queue_definitions.push(queues::definition(session, &queue, &declared));
         } else if queue.name.starts_with('~') || !queue.owner.is_empty() {
             continue;
         }

@@ -12,14 +12,10 @@ use crate::management::fields::Fields;
 use crate::topology::{ANNOTATION, DeclaredQueue, Session};
 
 /// `None`: all follows from the declaration and the policies.
-pub(super) async fn of(
-    session: &Session,
-    queue: &Extended<Queue>,
-    declared: &DeclaredQueue,
-) -> Result<Option<Value>> {
+pub(super) fn of(session: &Session, queue: &Extended<Queue>, declared: &DeclaredQueue) -> Option<Value> {
     let mut annotations = queue.annotations.clone();
     annotations.remove(ANNOTATION);
-    Ok(difference(implied(session, queue, declared).await?, queue, &annotations))
+    difference(implied(session, queue, declared), queue, &annotations)
 }
 
 pub(super) fn read(fields: &Fields) -> Result<Overlay> {
@@ -38,7 +34,7 @@ pub(super) async fn apply(
     is_dry_run: bool,
 ) -> Result<Vec<String>> {
     let replaced = || ObjectError::Conflict("another protocol has just created the queue".to_owned());
-    let mut settings = implied(session, queue, &DeclaredQueue::of(queue).ok_or_else(replaced)?).await?;
+    let mut settings = implied(session, queue, &DeclaredQueue::of(queue).ok_or_else(replaced)?);
     let mut annotations = queue.annotations.clone();
     let own = annotations.remove_entry(ANNOTATION);
     overlay.apply_to(&mut settings, &mut annotations, &[]);
@@ -61,12 +57,8 @@ pub(super) async fn apply(
 }
 
 /// The settings as the cluster would report them if only the gateway had set any.
-pub(super) async fn implied(
-    session: &Session,
-    queue: &Extended<Queue>,
-    declared: &DeclaredQueue,
-) -> Result<SettingValues> {
-    let mut settings = session.queues().implied_settings(&queue.name, declared).await?;
+pub(super) fn implied(session: &Session, queue: &Extended<Queue>, declared: &DeclaredQueue) -> SettingValues {
+    let mut settings = session.queues().implied_settings(&queue.name, declared);
     // To the cluster, a time to live of 0 would be none.
     settings.ttl = settings.ttl.map(|ttl| ttl.max(Duration::from_millis(1)));
     // So the queue was created under a quota.
@@ -78,7 +70,7 @@ pub(super) async fn implied(
         settings.bytes_max = Some(bytes);
         settings.body_bytes_max = settings.body_bytes_max.min(Some(bytes));
     }
-    Ok(SettingValues::of(&settings))
+    SettingValues::of(&settings)
 }
 
 /// Leaves out the settings that policies of Phalanx decide.

@@ -102,18 +102,14 @@ pub(super) async fn of_dead_letters(session: &Session) -> Result<Vec<Object>> {
     Ok(objects)
 }
 
-pub(super) async fn definition(
-    session: &Session,
-    queue: &Extended<Queue>,
-    declared: &DeclaredQueue,
-) -> Result<Definition> {
+pub(super) fn definition(session: &Session, queue: &Extended<Queue>, declared: &DeclaredQueue) -> Definition {
     let members = json!({
         "type": declared.type_name(),
         "durable": declared.durable,
         "arguments": declared.arguments,
-        OVERLAY_KEY: overlay::of(session, queue, declared).await?,
+        OVERLAY_KEY: overlay::of(session, queue, declared),
     });
-    Ok(spec::write(QUEUE, &queue.name, members).with_stored(Stored::Queue(queue.name.clone())))
+    spec::write(QUEUE, &queue.name, members).with_stored(Stored::Queue(queue.name.clone()))
 }
 
 impl QueueInFile {
@@ -156,7 +152,7 @@ pub(super) async fn footprint(session: &Session, wanted: &Definition) -> Result<
     let implied = if let Some(queue) = &current
         && let Some(declared) = DeclaredQueue::of(queue)
     {
-        overlay::implied(session, queue, &declared).await?
+        overlay::implied(session, queue, &declared)
     } else {
         SettingValues::of(&queues.planned_settings(&wanted.name, in_file.declaration()).await?)
     };

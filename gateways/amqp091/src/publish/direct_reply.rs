@@ -12,8 +12,8 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use phalanx_client::limits::REPLY_QUEUE_EXPIRES;
 use phalanx_client::{Client, Consumer, EncodedMessage, Error, Message, QueueSettings};
-use phalanx_gateway::RESERVED_PREFIX;
 use phalanx_gateway::publish::{Entry, Outcome, Publication, Publisher, Sender, UnroutedBooks};
+use phalanx_gateway::{Features, RESERVED_PREFIX};
 use tokio::sync::{OnceCell, mpsc};
 use tokio_util::sync::CancellationToken;
 
@@ -91,6 +91,7 @@ impl Drop for ReplyInbox {
 pub(crate) struct DirectReplies {
     gateway: u64,
     client: Client,
+    features: Features,
     sender: Arc<Sender>,
     inboxes: Inboxes,
     /// The first requester has the reply queue created.
@@ -100,11 +101,12 @@ pub(crate) struct DirectReplies {
 
 impl DirectReplies {
     /// `client` acts in the gateway's own name.
-    pub(crate) fn new(client: Client, shutdown: CancellationToken) -> Self {
+    pub(crate) fn new(client: Client, features: Features, shutdown: CancellationToken) -> Self {
         Self {
             gateway: rand::random(),
             sender: Sender::new(&client, Some(RESERVED_PREFIX)).into(),
             client,
+            features,
             inboxes: Inboxes::default(),
             started: OnceCell::new(),
             shutdown,
@@ -147,7 +149,7 @@ impl DirectReplies {
     async fn start(&self) -> Result<(), Error> {
         let queue = queue_name(self.gateway);
         let consumer = open_queue(&self.client, &queue).await?;
-        let unrouted = UnroutedBooks::new(self.client.clone(), self.shutdown.clone());
+        let unrouted = UnroutedBooks::new(self.client.clone(), self.features.clone(), self.shutdown.clone());
         let forwarding = forward(consumer, self.client.clone(), queue, self.inboxes.clone(), unrouted);
         tokio::spawn(self.shutdown.clone().run_until_cancelled_owned(forwarding));
         Ok(())

@@ -6,6 +6,7 @@ use std::time::Duration;
 use phalanx_client::headers::deduplication::WHILE_QUEUED;
 use phalanx_client::{EncodedMessage, Message};
 use phalanx_gateway::publish::{Adapter, Entry, Publication, Publisher, Sender};
+use phalanx_levels::Feature;
 use tokio::time::Instant;
 
 use crate::error::ReplyError;
@@ -14,8 +15,6 @@ use crate::topology::{DELAY_QUEUE, Delay, Session};
 
 /// What each queue and each header of a message count in memory, bytes.
 pub(crate) const ENTRY_BYTES: usize = 128;
-/// Below this feature level, a deduplication id also counts after its message was consumed.
-const WHILE_QUEUED_LEVEL: u32 = 10;
 
 /// A queue that a message goes to.
 #[derive(Clone)]
@@ -57,7 +56,7 @@ impl Target {
             }
             if !deduplication_id.is_empty() && Box::pin(session.queues().deduplicates(queue)).await? {
                 target.deduplication_id.clone_from(&deduplication_id);
-                target.frees_id = Box::pin(session.level().is_at_least(WHILE_QUEUED_LEVEL)).await;
+                target.frees_id = session.features().has(Feature::DedupOptions);
             }
             targets.push(target);
         }

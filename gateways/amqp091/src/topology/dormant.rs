@@ -7,16 +7,14 @@
 use std::time::Duration;
 
 use phalanx_client::{Client, Error, Extended, ExtraQueueSettings, Queue};
-use phalanx_gateway::upgrade::{DORMANT_SETTINGS_LEVEL, LevelStep, UpgradeNote};
+use phalanx_gateway::upgrade::{LevelStep, UpgradeNote};
+use phalanx_levels::Feature;
 
 use super::DeclaredQueue;
 use super::arguments::Arguments;
 use super::policies::PolicySet;
 use super::records::{Entry, KIND};
 
-/// The mark of all that is written below [`ZERO_LIMITS_LEVEL`].
-pub(super) const LOWEST_MARK: u32 = 9;
-pub(super) const ZERO_LIMITS_LEVEL: u32 = 10;
 pub(super) const CONSUMER_TIMEOUT: &str = "consumer-timeout";
 const RETRY_TYPE: &str = "delayed-retry-type";
 const LENGTH_LIMITS: [&str; 2] = ["max-length", "max-length-bytes"];
@@ -46,7 +44,7 @@ pub(super) fn has_dormant_timeout(
 
 pub(crate) async fn preview_upgrade(client: Client, step: LevelStep) -> Result<Vec<UpgradeNote>, Error> {
     let mut notes = Vec::new();
-    if step.to < DORMANT_SETTINGS_LEVEL {
+    if !Feature::DormantSettings.is_in(step.to) {
         return Ok(notes);
     }
     let mut policies = PolicySet::default();
@@ -69,7 +67,9 @@ fn dormant_settings(queue: &Extended<Queue>, declared: &DeclaredQueue, policies:
     let marked = |level| policies.definition_since(&queue.name, declared.is_quorum, level);
     let mut settings = Vec::new();
     for key in LENGTH_LIMITS {
-        if declared.limit(key) == Some(0) && !declared.has_zero_limit(key, &marked(ZERO_LIMITS_LEVEL)) {
+        if declared.limit(key) == Some(0)
+            && !declared.has_zero_limit(key, &marked(Feature::ZeroReadyLimits.level()))
+        {
             settings.push(format!("{key}=0, which counts as 1,"));
         }
     }
@@ -80,7 +80,7 @@ fn dormant_settings(queue: &Extended<Queue>, declared: &DeclaredQueue, policies:
         if let Some(value) = declared.values(key).next()
             && applies
             && declared.set_at_level.is_none()
-            && !marked(LOWEST_MARK).contains_key(key)
+            && !marked(Feature::DormantMarks.level()).contains_key(key)
         {
             settings.push(format!("{key}={value}"));
         }

@@ -6,10 +6,9 @@
 use std::sync::{Arc, Once};
 
 use phalanx_client::Client;
-use phalanx_gateway::Callers;
-use phalanx_gateway::FeatureLevel;
 use phalanx_gateway::publish::{UNROUTED_TOPIC, UnroutedBooks};
 use phalanx_gateway::relay::{RelayFailures, RelayMemory};
+use phalanx_gateway::{Callers, Features};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -38,7 +37,7 @@ pub(super) struct VirtualHost {
     pub(super) failures: RelayFailures,
     pub(super) delay_queue: DelayQueue,
     pub(super) unrouted: Arc<UnroutedBooks>,
-    pub(super) level: Arc<FeatureLevel>,
+    pub(super) features: Features,
     pub(super) length_limits: Arc<LengthLimits>,
     pub(super) policy_applier: PolicyApplier,
     pub(super) tasks: TaskTracker,
@@ -62,9 +61,10 @@ impl VirtualHost {
         let dead_letter_routes =
             Arc::new(DeadLetterRoutes::new(client.clone(), Arc::clone(&records), Arc::clone(&queues)));
         let delay_queue = DelayQueue::new(client.clone(), Arc::clone(&queues));
-        let unrouted = UnroutedBooks::new(client.clone(), closed.clone());
-        let level = Arc::new(FeatureLevel::new(client.clone()));
-        let length_limits = Arc::new(LengthLimits::new(Arc::clone(&level)));
+        let features = callers.features().clone();
+        let unrouted = UnroutedBooks::new(client.clone(), features.clone(), closed.clone());
+
+        let length_limits = Arc::new(LengthLimits::new(features.clone()));
         let policy_applier = PolicyApplier::new(
             client.clone(),
             Arc::clone(&records),
@@ -87,7 +87,7 @@ impl VirtualHost {
             dead_letter_routes,
             delay_queue,
             unrouted,
-            level,
+            features,
             length_limits,
             policy_applier,
             tasks,

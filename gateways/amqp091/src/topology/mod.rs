@@ -165,7 +165,7 @@ impl Topology {
     }
 
     pub(crate) fn user_records(&self) -> UserRecords {
-        UserRecords::new(self.0.root.client.records(), Arc::clone(&self.0.root.level))
+        UserRecords::new(self.0.root.client.records(), self.0.root.features.clone())
     }
 
     /// The virtual hosts that a caller may use.

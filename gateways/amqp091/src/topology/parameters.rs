@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use phalanx_client::AccessAction;
 use phalanx_gateway::{Caller, Resource};
+use phalanx_levels::Feature;
 use serde_json::Value;
 
 use super::errors::{Result, access_refused, check_name, precondition_failed};
@@ -14,8 +15,6 @@ use super::{Topology, host_name};
 pub(crate) const CLUSTER_NAME: &str = "cluster_name";
 /// The other parameters, as JSON. They may be secrets, and observers can read the records of the topology.
 const SECRET_KIND: &str = "~gateway.secret.amqp-parameter";
-/// Older gateways cannot read these records, and would delete a protected virtual host.
-const PARAMETERS_LEVEL: u32 = 10;
 
 impl Topology {
     /// Returns the global parameters. Only a caller who may manage the cluster sees any, since their values
@@ -57,7 +56,7 @@ impl Topology {
             check_name("cluster", value.as_str().unwrap_or_default())?;
             return self.put_at_level(&Entry::GlobalParameter { name: name.to_owned(), value }).await;
         }
-        self.check_parameters_level(&parameter_key(name)).await?;
+        self.check_parameters_level(&parameter_key(name))?;
         root.client.records().put(SECRET_KIND, name, value.to_string().into_bytes(), None).await?;
         Ok(())
     }
@@ -83,14 +82,14 @@ impl Topology {
     }
 
     async fn put_at_level(&self, entry: &Entry) -> Result<()> {
-        self.check_parameters_level(&entry.key()).await?;
+        self.check_parameters_level(&entry.key())?;
         self.0.root.records.put(entry, None).await.map(drop)
     }
 
-    async fn check_parameters_level(&self, key: &str) -> Result<()> {
-        if self.0.root.level.has_reached(PARAMETERS_LEVEL).await? {
+    fn check_parameters_level(&self, key: &str) -> Result<()> {
+        if self.0.root.features.has(Feature::RabbitParameters) {
             return Ok(());
         }
-        Err(precondition_failed(format!("{key} needs feature level {PARAMETERS_LEVEL}")))
+        Err(precondition_failed(format!("{key} needs feature level {}", Feature::RabbitParameters.level())))
     }
 }

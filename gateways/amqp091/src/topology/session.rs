@@ -9,7 +9,7 @@ use std::sync::Arc;
 use phalanx_client::Client;
 use phalanx_gateway::publish::{Sender, UnroutedBooks};
 use phalanx_gateway::relay::FailureReasons;
-use phalanx_gateway::{Caller, FeatureLevel};
+use phalanx_gateway::{Caller, Features};
 
 use super::RefusedMessages;
 use super::errors::Result;
@@ -151,7 +151,7 @@ impl Session {
         if self.permission.has_existed { &self.vouched } else { &self.caller }
     }
 
-    pub(crate) fn level(&self) -> &FeatureLevel {
-        &self.host.level
+    pub(crate) fn features(&self) -> &Features {
+        &self.host.features
     }
 }

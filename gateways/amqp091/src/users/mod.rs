@@ -13,4 +13,4 @@ pub(crate) use logins::{LoggedIn, Logins};
 pub(crate) use password::PasswordHash;
 pub use permission::permission_allows;
 pub(crate) use permission::{NOTE_PREFIX, PERMISSIONS, Permission, WrittenPermission};
-pub(crate) use records::{USER_RECORDS_LEVEL, UserRecord, UserRecords};
+pub(crate) use records::{UserRecord, UserRecords};

@@ -2,16 +2,14 @@
 
 use std::cmp::Reverse;
 use std::collections::{HashMap, HashSet};
-use std::sync::Arc;
 
 use phalanx_client::{Admin, Error, Records};
-use phalanx_gateway::FeatureLevel;
+use phalanx_gateway::Features;
+use phalanx_levels::Feature;
 use serde::{Deserialize, Serialize};
 
 use super::password::Derivation;
 
-/// Older nodes would show these records to everybody, and refuse the passwords.
-pub(crate) const USER_RECORDS_LEVEL: u32 = 9;
 /// The record kind. Because of its prefix, only gateways and administrators can read it.
 pub(super) const KIND: &str = "~gateway.secret.amqp";
 pub(super) const USER_PREFIX: &str = "user/";
@@ -24,19 +22,19 @@ pub(crate) struct UserRecord {
     pub(crate) password: Option<Derivation>,
 }
 
-/// Acts in the gateway's name. Below [`USER_RECORDS_LEVEL`] it stores nothing.
+/// Acts in the gateway's name. Below [`Feature::UserRecords`] it stores nothing.
 pub(crate) struct UserRecords {
     records: Records,
-    level: Arc<FeatureLevel>,
+    features: Features,
 }
 
 impl UserRecords {
-    pub(crate) fn new(records: Records, level: Arc<FeatureLevel>) -> Self {
-        Self { records, level }
+    pub(crate) fn new(records: Records, features: Features) -> Self {
+        Self { records, features }
     }
 
-    pub(crate) async fn are_kept(&self) -> Result<bool, Error> {
-        self.level.has_reached(USER_RECORDS_LEVEL).await
+    pub(crate) fn are_kept(&self) -> bool {
+        self.features.has(Feature::UserRecords)
     }
 
     pub(crate) async fn users(&self) -> Result<HashMap<String, UserRecord>, Error> {
@@ -73,7 +71,7 @@ impl UserRecords {
 
     /// An empty record is deleted.
     pub(crate) async fn put_user(&self, user: &str, record: &UserRecord) -> Result<(), Error> {
-        if !self.are_kept().await? {
+        if !self.are_kept() {
             return Ok(());
         }
         let key = format!("{USER_PREFIX}{user}");
@@ -96,7 +94,7 @@ mod tests {
             let (key, value) = line.split_once(' ').unwrap();
             client.records().put(KIND, key, value, None).await.unwrap();
         }
-        let records = UserRecords::new(client.records(), Arc::new(FeatureLevel::new(client)));
+        let records = UserRecords::new(client.records(), Features::newest());
         let users = records.users().await.unwrap();
         let derive = |user: &str, password| users[user].password.as_ref().unwrap().derive(password);
         assert_eq!(derive("ann", "pw").unwrap(), "rRQTsIE4qwSV/BIqnmKEpo0Pevk4fdL0gv1HCeV3j5c=");

@@ -16,8 +16,6 @@ use tokens::split_token;
 pub const USE_DOUBLES: &str = "use doubles; ";
 /// Begins a filter that also promotes a `float` as Java does.
 pub const USE_JAVA_NUMBERS: &str = "use doubles; use floats; ";
-/// The feature level that such options need.
-pub const OPTIONS_LEVEL: u32 = 10;
 
 /// The translation may be deeper, and Phalanx allows 32.
 const NESTING_MAX: usize = 28;

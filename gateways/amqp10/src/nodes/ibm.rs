@@ -5,6 +5,7 @@ use phalanx_gateway::LogLimit;
 use phalanx_gateway::config::split_pairs;
 use phalanx_gateway_amqp10_kit::hosts;
 use phalanx_gateway_amqp10_kit::mq_address::{MqAddress, QUEUE_MANAGERS_DEFAULT, QueueManagers};
+use phalanx_levels::Feature;
 
 use crate::address::{Address, NodeKind};
 use crate::overrides::Overrides;
@@ -14,8 +15,6 @@ use crate::{Condition, Error, Scope};
 const PRIORITY_ANNOTATION: &str = "ibmmq.default-priority";
 /// The annotation of the queues that were defined for IBM MQ.
 const TYPE_ANNOTATION: &str = "ibmmq.type";
-/// Older gateways take the whole text for a name, and all nodes must lead an address to the same place.
-const ADDRESSES_LEVEL: u32 = 10;
 /// Queues among which an imported one is looked for. Names in upper case are listed first.
 const SEARCHED_QUEUES_MAX: u32 = 256;
 
@@ -41,7 +40,7 @@ pub(super) async fn read_address<'a>(
     let may_be_of_mq = is_of_mq || is_like_manager(parts.manager);
     if may_be_of_mq
         && !is_existing
-        && scope.state.level.has_reached(ADDRESSES_LEVEL).await?
+        && scope.state.features.has(Feature::MqAddresses)
         && (is_of_mq || has_imported_queues(scope).await?)
     {
         require_local(scope, parts.manager)?;

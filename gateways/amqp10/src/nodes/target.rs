@@ -9,6 +9,7 @@ use phalanx_gateway_amqp10_kit::connection::Link;
 use phalanx_gateway_amqp10_kit::message::jms;
 use phalanx_gateway_amqp10_kit::names::{Node, REFRESH_WAIT, TEMPORARY_PREFIX, copies, is_guarded};
 use phalanx_gateway_amqp10_kit::service_bus_jms::BusEntity;
+use phalanx_levels::Feature;
 
 use super::temporary::TemporaryNode;
 use super::{ibm, require, resolve, service_bus};
@@ -17,11 +18,6 @@ use crate::overrides::Overrides;
 use crate::subscriptions::publisher_mark;
 use crate::terminus::Route;
 use crate::{Error, Scope, rabbitmq};
-
-/// Older gateways would show receivers the header of a message that enters when it is due.
-const ENQUEUE_DUE_LEVEL: u32 = 10;
-/// The selectors of older gateways do not find a priority in its header.
-const IGNORE_PRIORITY_LEVEL: u32 = 10;
 
 pub(crate) struct Target {
     destination: Destination,
@@ -116,11 +112,11 @@ async fn for_entity(scope: &Scope, name: &str, mut message: Message) -> Result<M
         return Ok(message);
     };
     entity.admit(name, &mut message)?;
-    if !entity.needs_priorities && scope.state.level.is_at_least(IGNORE_PRIORITY_LEVEL).await {
+    if !entity.needs_priorities && scope.state.features.has(Feature::IgnoredPriorities) {
         jms::ignore_priority(&mut message);
     }
     let is_scheduled = message.deliver_at.is_some() || message.delay.is_some_and(|delay| !delay.is_zero());
-    if is_scheduled && scope.state.level.is_at_least(ENQUEUE_DUE_LEVEL).await {
+    if is_scheduled && scope.state.features.has(Feature::EnqueueDue) {
         return Ok(message.enqueue_when_due());
     }
     Ok(message)

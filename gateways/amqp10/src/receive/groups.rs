@@ -2,11 +2,11 @@
 
 use phalanx_client::GroupMode;
 use phalanx_client::headers::amqp10::{GROUP_SEQUENCE, MESSAGE_ID};
+use phalanx_levels::Feature;
 
 use crate::terminus::SourceQueue;
 use crate::{Error, Scope};
 
-const GROUP_MODES_LEVEL: u32 = 10;
 /// The annotation of the queues that were defined for IBM MQ.
 const MQ_TYPE_ANNOTATION: &str = "ibmmq.type";
 
@@ -16,7 +16,7 @@ pub(super) async fn mode_for(
     queue: &SourceQueue,
     is_subscription: bool,
 ) -> Result<GroupMode, Error> {
-    if !scope.state.level.is_at_least(GROUP_MODES_LEVEL).await {
+    if !scope.state.features.has(Feature::GroupModes) {
         return Ok(GroupMode::Ordered);
     }
     if names_messages(&queue.selector) {

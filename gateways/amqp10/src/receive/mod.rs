@@ -30,13 +30,13 @@ use crate::rabbitmq::direct_reply;
 use crate::terminus::SourceQueue;
 use crate::{Condition, Error, Scope, nodes, requeues};
 use outcomes::LinkOutcomes;
+use phalanx_levels::Feature;
 use tag::DeliveryTag;
 
 /// How long a message waits after it was assigned to a link that has called it undeliverable.
 const UNDELIVERABLE_DELAY: Duration = Duration::from_secs(1);
 /// The least time that a link has to reach its leader again. Its client cannot be told of a lost lease.
 const RESUME_MIN: Duration = Duration::from_secs(10);
-const RESUME_MIN_LEVEL: u32 = 10;
 /// How often a link subscribes while an ended subscription has the name. A shard deletes those one by one.
 const SUBSCRIBE_ATTEMPTS_MAX: usize = 100;
 const SUBSCRIBE_PAUSE: Duration = Duration::from_millis(100);
@@ -232,7 +232,7 @@ async fn open_feed(
         .resume_min(RESUME_MIN)
         .group_mode(mode)
         .selector(&queue.selector);
-    let knows_resume_min = scope.state.level.is_at_least(RESUME_MIN_LEVEL).await;
+    let knows_resume_min = scope.state.features.has(Feature::GroupWindow);
     let tenure = if queue.has_expiring_locks() {
         Tenure::Deadline
     } else if knows_resume_min {

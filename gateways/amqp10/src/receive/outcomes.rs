@@ -9,7 +9,6 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use phalanx_amqp10_wire::{DeliveryState, Map, ReceiverSettleMode, Value};
 use phalanx_client::headers::amqp10::ANNOTATIONS;
-use phalanx_client::limits::LARGE_HEADERS_LEVEL;
 use phalanx_client::{Error as ClientError, HeaderChanges, Peek, RejectDetails, SettleOutcome, unix_ms};
 use phalanx_gateway::LogLimit;
 use phalanx_gateway::deliver::outlast_outage;
@@ -19,6 +18,7 @@ use phalanx_gateway_amqp10_kit::message::merge_annotations;
 use phalanx_gateway_amqp10_kit::rabbitmq::limit_retry_delay;
 use phalanx_gateway_amqp10_kit::send::provisional;
 use phalanx_gateway_amqp10_kit::transactions::{SettleStep, Step};
+use phalanx_levels::Feature;
 
 use super::rejects::{self, Rejects};
 use super::tag::DeliveryTag;
@@ -30,7 +30,7 @@ use crate::{Condition, Error, Scope, requeues, transactions};
 const UNDELIVERABLE_COUNT_MAX: usize = 16_384;
 /// All annotations that outcomes add to one message, encoded. A queue keeps 256 KiB of changes for each.
 const ANNOTATIONS_BYTES_MAX: usize = 255 * 1024;
-/// Most bytes of annotations that outcomes may add to one message below [`LARGE_HEADERS_LEVEL`].
+/// Most bytes of annotations that outcomes may add to one message below [`Feature::MessageLimits`].
 const OLDER_ANNOTATIONS_BYTES_MAX: usize = 47 * 1024;
 /// The annotation that says why others are missing.
 const ANNOTATIONS_REFUSED: &str = "x-opt-annotations-refused";
@@ -170,7 +170,7 @@ impl<'a> LinkOutcomes<'a> {
             }
         }
         merge_annotations(&mut annotations, added.clone());
-        let is_large = self.scope.state.level.is_at_least(LARGE_HEADERS_LEVEL).await;
+        let is_large = self.scope.state.features.has(Feature::MessageLimits);
         let bytes_max = if is_large { ANNOTATIONS_BYTES_MAX } else { OLDER_ANNOTATIONS_BYTES_MAX };
         Ok(with_headers(action, tag, Some(encode_within_limit(annotations, bytes_max))))
     }

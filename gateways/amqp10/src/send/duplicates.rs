@@ -2,18 +2,18 @@
 
 use phalanx_client::Message;
 use phalanx_client::headers::deduplication::KEEP_RECENT;
+use phalanx_levels::Feature;
 use ring::digest::{Context, SHA256};
 
 use crate::Scope;
 use crate::nodes::Target;
 
 const DUPLICATE_ID: &str = "_AMQ_DUPL_ID";
-const KEEP_RECENT_LEVEL: u32 = 10;
 
-pub(super) async fn set_id(scope: &Scope, target: &Target, message: &mut Message) {
+pub(super) fn set_id(scope: &Scope, target: &Target, message: &mut Message) {
     if let Some(id) = message.headers.get(DUPLICATE_ID).filter(|id| !id.is_empty())
         && target.rabbitmq().is_none()
-        && scope.state.level.is_at_least(KEEP_RECENT_LEVEL).await
+        && scope.state.features.has(Feature::DedupOptions)
     {
         let topic = target.topic_string().unwrap_or_default();
         message.deduplication_id = hash(topic, id);

@@ -4,7 +4,6 @@ mod duplicates;
 mod relay;
 
 use phalanx_amqp10_wire::{Attach, AttachTarget, DeliveryState};
-use phalanx_client::limits::LARGE_HEADERS_LEVEL;
 use phalanx_client::{AccessAction, Message};
 use phalanx_gateway::RESERVED_PREFIX;
 use phalanx_gateway::publish::Sender;
@@ -17,12 +16,11 @@ use crate::nodes::{self, Target};
 use crate::overrides::Overrides;
 use crate::terminus::Route;
 use crate::{Condition, Error, Scope, message, transactions};
+use phalanx_levels::Feature;
 use relay::Relay;
 
 /// What RabbitMQ 4 announces, and its queues take here, bytes.
 const RABBITMQ_MESSAGE_BYTES_MAX: u64 = 16 * 1024 * 1024;
-/// Older gateways would show receivers the header that lets a group pass a delayed message.
-const OVERTAKING_LEVEL: u32 = 10;
 
 pub(crate) async fn serve(scope: &Scope, link: &mut Link) -> Result<(), Error> {
     let mut reply = link.reply();
@@ -150,8 +148,6 @@ async fn read<'a>(
     relay: &'a mut Relay,
     transfer: &Incoming,
 ) -> Result<(&'a Target, Message), Error> {
-    // Decoding goes by the level that this makes known.
-    scope.state.level.is_at_least(LARGE_HEADERS_LEVEL).await;
     let overrides = target.map(|target| target.overrides).unwrap_or_default();
     let mut sent = message::decode(scope, transfer, overrides)?;
     let target = match target {
@@ -166,12 +162,12 @@ async fn read<'a>(
     if target.overrides != overrides {
         sent = message::decode(scope, transfer, target.overrides)?;
     }
-    duplicates::set_id(scope, target, &mut sent.message).await;
+    duplicates::set_id(scope, target, &mut sent.message);
     let message = sent.message;
     // In JMS, a delivery delay holds up no other message, and a message can expire during it.
     let is_delayed = message.delay.is_some() || message.deliver_at.is_some();
     let is_affected = !message.group.is_empty() || message.ttl.is_some_and(|ttl| ttl.as_millis() == 1);
-    if is_delayed && is_affected && scope.state.level.is_at_least(OVERTAKING_LEVEL).await {
+    if is_delayed && is_affected && scope.state.features.has(Feature::EnqueueDue) {
         return Ok((target, message.allow_overtaking()));
     }
     Ok((target, message))

@@ -14,18 +14,17 @@ use phalanx_client::{
     SubscriptionStart, TopicName,
 };
 use phalanx_gateway::quote::filter_string;
-use phalanx_gateway::{Caller, FeatureLevel, LogLimit};
+use phalanx_gateway::{Caller, LogLimit};
 use phalanx_gateway_amqp10_kit::connection::Link;
 use phalanx_gateway_amqp10_kit::sql::split_options;
 use phalanx_gateway_amqp10_kit::topics::{self, TREE};
+use phalanx_levels::Feature;
 
 use super::stored::{Annotation, digest};
 use super::{Request, catalog};
 use crate::nodes::{allows, end_on_withdrawal, require_while_attached};
 use crate::{Error, Scope, State};
 
-/// The feature level from which a subscription can be forwarded to, and all publishers write [`TREE_KEY`].
-const FEED_LEVEL: u32 = 10;
 /// Stored. The catalog knows a feed by it.
 const FEED_SUFFIX: &str = ".feed";
 /// Delay before the search for missing feeds restarts after an error.
@@ -53,7 +52,7 @@ pub(super) async fn ensure(
     };
     let client = scope.own_client();
     let is_granted = allows(scope, AccessAction::Subscribe, &entity);
-    let may_begin = is_granted && scope.state.level.has_reached(FEED_LEVEL).await?;
+    let may_begin = is_granted && scope.state.features.has(Feature::Feeds);
     if !may_begin && catalog::find(&client, &feed_name(found)).await?.is_none() {
         warn_of_missing_feed(found, &entity);
         // The feed may begin while this link is attached.
@@ -69,9 +68,7 @@ pub(super) async fn ensure(
 /// its subscriber may stay attached, or away, for weeks. Ends when none is missing.
 pub(crate) async fn create_missing(state: Arc<State>) {
     static FAILURES: LogLimit = LogLimit::new();
-    // Not that of the links: only a first question waits for a node that does not know its cluster yet.
-    let level = FeatureLevel::new(state.callers.own());
-    level.wait_for(FEED_LEVEL).await;
+    state.features.wait_for(Feature::Feeds).await;
     let mut rule_changes = state.callers.directory().rule_changes();
     loop {
         // A node that has just started may still know a right that was withdrawn.

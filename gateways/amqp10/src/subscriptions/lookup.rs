@@ -3,13 +3,12 @@
 //! backlog behind.
 
 use phalanx_client::{Error, StandaloneSubscription};
+use phalanx_levels::Feature;
 
 use super::catalog;
 use super::stored::{Annotation, Family, SubscriptionKey, user_of};
 use crate::Scope;
 
-/// Older gateways would create a second subscription for the same subscriber.
-const ANY_CREATOR_LEVEL: u32 = 10;
 /// Subscriptions in one read. Few share both labels.
 const PAGE_SIZE: u32 = 32;
 
@@ -21,7 +20,7 @@ pub(super) async fn find(
     let client = scope.own_client();
     let own = catalog::find(&client, &key.stored_name(scope, user_of(scope))).await?;
     let is_final = own.is_some() || key.is_global || matches!(key.family, Family::Volatile);
-    if is_final || !scope.state.level.has_reached(ANY_CREATOR_LEVEL).await? {
+    if is_final || !scope.state.features.has(Feature::AnyCreator) {
         return Ok(own);
     }
     match Box::pin(name_under_any_creator(scope, key)).await? {

@@ -10,11 +10,11 @@ use std::collections::BTreeSet;
 use futures::StreamExt as _;
 use futures::future::BoxFuture;
 use phalanx_client::{Client, Error as ClientError};
-use phalanx_gateway::FeatureLevel;
+use phalanx_gateway::Features;
 use phalanx_gateway_amqp10_kit::names::Names;
 use phalanx_gateway_amqp10_kit::topics::TREE;
+use phalanx_levels::Feature;
 
-use crate::limits::{FEATURE_LEVEL_MIN, RESERVATIONS_LEVEL};
 use crate::mqsc::{IfExists, Kind, Object, is_system};
 use crate::{Definitions, ImportReport, Problem};
 pub(crate) use subscriptions::subscription_name;
@@ -25,6 +25,7 @@ const CONCURRENT_OBJECTS_MAX: usize = 32;
 /// The import of one object.
 struct Step<'a> {
     client: &'a Client,
+    features: &'a Features,
     definitions: &'a Definitions,
     /// The objects that earlier rounds have created, or would have in a dry run.
     created: &'a BTreeSet<(Kind, String)>,
@@ -69,22 +70,22 @@ impl Definitions {
         is_dry_run: bool,
     ) -> BoxFuture<'_, Result<ImportReport, String>> {
         Box::pin(async move {
-            let cluster = FeatureLevel::new(client.clone());
-            let level = cluster.has_reached(FEATURE_LEVEL_MIN).await;
-            // Whoever manages only a namespace may not ask. The cluster still refuses settings that it lacks.
-            let is_unknown = matches!(level, Err(ClientError::Denied { .. }));
-            if !is_unknown && !level.map_err(|error| error.to_string())? {
-                return Err(format!("the import needs feature level {FEATURE_LEVEL_MIN}"));
+            let features = Features::read_or_assume(client).await.map_err(|error| error.to_string())?;
+            if !features.has(Feature::Amqp10) {
+                return Err(format!("the import needs feature level {}", Feature::Amqp10.level()));
             }
             let queues = reserved::queues_of(&self);
             self.keep_used_system_queues();
             if !is_dry_run && !self.objects.is_empty() {
-                let tree = Names::new(client.clone()).ensure_topic(client.namespace(), TREE).await;
+                let tree =
+                    Names::new(client.clone(), features.clone()).ensure_topic(client.namespace(), TREE).await;
                 tree.map_err(|error| error.description)?;
             }
             let mut report = std::mem::take(&mut self.report);
-            self.run_rounds(client, is_dry_run, &mut report).await.map_err(|error| error.to_string())?;
-            if !is_dry_run && (is_unknown || cluster.knows(RESERVATIONS_LEVEL)) {
+            self.run_rounds(client, &features, is_dry_run, &mut report)
+                .await
+                .map_err(|error| error.to_string())?;
+            if !is_dry_run && features.has(Feature::Reservations) {
                 reserved::reserve_left_out(client, queues, &mut report)
                     .await
                     .map_err(|error| error.to_string())?;
@@ -123,6 +124,7 @@ impl Definitions {
     async fn run_rounds(
         &self,
         client: &Client,
+        features: &Features,
         is_dry_run: bool,
         report: &mut ImportReport,
     ) -> Result<(), ClientError> {
@@ -140,8 +142,17 @@ impl Definitions {
                 if is_due {
                     let warnings = object.unsupported(kind);
                     let definitions = self;
-                    let step =
-                        Step { client, definitions, created, is_dry_run, kind, name, object, warnings };
+                    let step = Step {
+                        client,
+                        features,
+                        definitions,
+                        created,
+                        is_dry_run,
+                        kind,
+                        name,
+                        object,
+                        warnings,
+                    };
                     steps.push(step.run(round));
                 }
             }

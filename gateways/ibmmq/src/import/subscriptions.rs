@@ -1,9 +1,9 @@
 //! Imports `SUB` objects, each as a binding to a queue from the topic that carries all topic strings.
 
 use phalanx_client::Conditions;
-use phalanx_gateway::FeatureLevel;
-use phalanx_gateway_amqp10_kit::sql::{OPTIONS_LEVEL, USE_DOUBLES, USE_JAVA_NUMBERS, jms};
+use phalanx_gateway_amqp10_kit::sql::{USE_DOUBLES, USE_JAVA_NUMBERS, jms};
 use phalanx_gateway_amqp10_kit::topics::{self, TREE};
+use phalanx_levels::Feature;
 
 use super::{Change, Step, StepError, if_found, refuse};
 use crate::mqsc::{IfExists, Kind};
@@ -66,10 +66,7 @@ impl Step<'_> {
             false => topics::routing_key(&topic).map_err(invalid)?,
         };
         let selector = self.object.text("SELECTOR");
-        // Whoever manages only a namespace may not ask. The cluster still refuses an option that it lacks.
-        let level = FeatureLevel::new(self.client.clone());
-        let has_options =
-            !selector.trim().is_empty() && level.has_reached(OPTIONS_LEVEL).await.unwrap_or(true);
+        let has_options = !selector.trim().is_empty() && self.features.has(Feature::FilterOptions);
         let mut filter =
             jms::translate(selector, has_options).map_err(|why| refuse(format!("SELECTOR: {why}")))?;
         if has_options {

@@ -7,12 +7,12 @@ use phalanx_gateway::catalog_objects::{
     Entry, FileForm, Plan, Viewer, changed_keys, check_keys, unless_missing,
 };
 use phalanx_gateway::objects::{Definition, Edge, Object, ObjectError, ObjectId, Spec, Stored, Value};
-use phalanx_gateway::{Callers, FeatureLevel, Resource};
+use phalanx_gateway::{Callers, Resource};
 use phalanx_gateway_amqp10_kit::names::{ALIAS_KIND, Alias, RESERVED_KIND, TOPIC_OBJECT_KIND};
 use phalanx_gateway_amqp10_kit::topics;
+use phalanx_levels::Feature;
 
 use super::{ALIAS, RESERVATION, TOPIC};
-use crate::limits::{FEATURE_LEVEL_MIN, RESERVATIONS_LEVEL};
 
 const TOPIC_STRING: &str = "TOPICSTR";
 const TARGET: &str = "TARGET";
@@ -122,9 +122,9 @@ pub(super) async fn plan<'a>(
     };
     if current != Some(&wanted) {
         check_manages(callers, viewer)?;
-        let level = if kind == RESERVATION { RESERVATIONS_LEVEL } else { FEATURE_LEVEL_MIN };
-        if !FeatureLevel::new(callers.own()).has_reached(level).await? {
-            return Err(ObjectError::Conflict(format!("it needs feature level {level}")));
+        let feature = if kind == RESERVATION { Feature::Reservations } else { Feature::Amqp10 };
+        if !callers.features().has(feature) {
+            return Err(ObjectError::Conflict(format!("it needs feature level {}", feature.level())));
         }
         if kind == ALIAS && unless_missing(viewer.client.admin().kind_of(name).await)?.is_some() {
             return Err(ObjectError::Conflict("a queue or topic has that name".to_owned()));

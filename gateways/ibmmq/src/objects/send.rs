@@ -16,7 +16,7 @@ pub(super) async fn run(
     object: &Object,
     message: TestMessage,
 ) -> Result<(), ObjectError> {
-    let names = Names::new(callers.own());
+    let names = Names::new(callers.own(), callers.features().clone());
     let namespace = viewer.namespace();
     let message = SentMessage::of_test(message).into_native(ids::random(), 0, false);
     let message = message.map_err(|error| ObjectError::Invalid(error.into_message()))?;

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use phalanx_client::{AccessAction, Client, ResourceKind};
-use phalanx_gateway::{LookupCache, Resource, Retention};
+use phalanx_client::{AccessAction, ResourceKind};
+use phalanx_gateway::{Callers, LookupCache, Resource, Retention};
 use phalanx_gateway_amqp10_kit::names::{Names, Node, TEMPORARY_TOPIC_PREFIX};
 
 use super::Call;
@@ -41,13 +41,16 @@ pub(super) struct LocalQueue {
 }
 
 impl Destinations {
-    pub(super) fn new(own: Client) -> Self {
+    pub(super) fn new(callers: &Callers) -> Self {
         let retention = |lookup: &Lookup| match lookup {
             Ok(Some(_)) => Retention::Keep,
             Ok(None) => Retention::Discard,
             Err(_) => Retention::KeepEarlier,
         };
-        Self { names: Names::new(own), cache: LookupCache::new(CACHED_NAMES_MAX, CACHE_AGE_MAX, retention) }
+        Self {
+            names: Names::new(callers.own(), callers.features().clone()),
+            cache: LookupCache::new(CACHED_NAMES_MAX, CACHE_AGE_MAX, retention),
+        }
     }
 }
 

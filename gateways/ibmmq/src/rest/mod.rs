@@ -21,15 +21,15 @@ use phalanx_gateway::http::ResponseBody;
 use phalanx_gateway::message_ids::MessageIdCache;
 use phalanx_gateway::metrics::IntCounterVec;
 use phalanx_gateway::publish::Publisher;
-use phalanx_gateway::{Caller, Callers, FeatureLevel, GatewayContext, MemoryPool, MemoryShare};
+use phalanx_gateway::{Caller, Callers, Features, GatewayContext, MemoryPool, MemoryShare};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::Settings;
 use crate::errors::{Error, Reason};
-use crate::limits::FEATURE_LEVEL_MIN;
 use cookie::Cookies;
 use destination::Destinations;
+use phalanx_levels::Feature;
 use query::Query;
 use route::{Operation, Route};
 
@@ -41,7 +41,7 @@ type Outcome = Result<Response<ResponseBody>, Error>;
 pub(crate) struct State {
     settings: Settings,
     callers: Callers,
-    level: FeatureLevel,
+    features: Features,
     publisher: Publisher,
     cookies: Cookies,
     destinations: Destinations,
@@ -75,10 +75,10 @@ impl State {
             memory: context.node.memory.clone(),
             response_memory: response_memory.clone(),
             callers: context.callers.clone(),
-            level: FeatureLevel::new(context.callers.own()),
+            features: context.callers.features().clone(),
             publisher: Publisher::new(context.node.memory.pool("calls", None), context.shutdown.clone()),
             cookies: Cookies::new(context.callers.own(), settings.login_lifetime_ms, is_tls),
-            destinations: Destinations::new(context.callers.own()),
+            destinations: Destinations::new(&context.callers),
             message_ids: MessageIdCache::new(&context.callers.own(), context.cluster_id.to_u128() as u64),
             requests: context.metrics.counters(
                 "phalanx_ibmmq_requests_total",
@@ -126,8 +126,8 @@ pub(crate) async fn respond(state: Arc<State>, request: Request<Bytes>) -> Respo
 }
 
 async fn dispatch(state: &Arc<State>, route: Route, request: &Request<Bytes>) -> Outcome {
-    if !state.level.has_reached(FEATURE_LEVEL_MIN).await? {
-        let why = format!("The gateway needs feature level {FEATURE_LEVEL_MIN}: finish the upgrade.");
+    if !state.features.has(Feature::Amqp10) {
+        let why = format!("The gateway needs feature level {}: finish the upgrade.", Feature::Amqp10.level());
         return Err(Reason::Unavailable.because(why));
     }
     let operation = route.operation;

@@ -2,11 +2,11 @@
 
 use bytes::Bytes;
 use http::{Request, StatusCode};
-use phalanx_client::limits::LARGE_HEADERS_LEVEL;
 use phalanx_client::{AccessAction, Client, Error as ClientError, Message};
 use phalanx_gateway::Resource;
 use phalanx_gateway::publish::SendRequest;
 use phalanx_gateway_amqp10_kit::names::{client_for, copies};
+use phalanx_levels::Feature;
 
 use super::destination::{self, Destination, LocalQueue};
 use super::route::Operation;
@@ -28,7 +28,7 @@ pub(super) async fn put(call: Call, request: &Request<Bytes>) -> Outcome {
     let id = ids::random();
     let shown_id = ids::show(&id, IdKind::Message, route.version);
     let sent = SentMessage::read(request, route.version, &route.queue_manager)?;
-    let takes_many_headers = call.state.level.is_at_least(LARGE_HEADERS_LEVEL).await;
+    let takes_many_headers = call.state.features.has(Feature::MessageLimits);
     let message = sent.into_native(id, default_priority, takes_many_headers)?;
     match destination {
         Destination::Queue(queue) => send(&call, &queue, message).await?,

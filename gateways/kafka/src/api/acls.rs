@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use phalanx_client::{Access, AccessAction, AccessRule, Error};
 use phalanx_gateway::Resource;
+use phalanx_levels::Feature;
 
 use crate::acl::operations::{
     self, ALTER_GROUP_CONFIGS, CLUSTER, CLUSTER_NAME, Operation, READ_GROUP_CONFIGS,
@@ -16,7 +17,6 @@ use crate::codec::ErrorCode;
 use crate::codec::messages::*;
 use crate::connection::Session;
 use crate::error::Refusal;
-use crate::feature_level::OPERATION_ACLS_LEVEL;
 use crate::topics::KafkaTopic;
 
 /// Maximum attempts to change an access entry that others change concurrently. Terraform sends ten requests
@@ -62,7 +62,7 @@ async fn create_all(session: &Session, acls: &[Acl]) -> Result<(), Refusal> {
         if acl::check_form(acl).is_err() {
             continue;
         }
-        if acl::needs_level(acl) && !gateway.level.has_reached(OPERATION_ACLS_LEVEL).await? {
+        if acl::needs_level(acl) && !gateway.features.has(Feature::OperationAcls) {
             return Err(none_stored("the topic * and operations of administration need feature level 10"));
         }
         let (entry, rules) = acl::to_rules(acl, &gateway.settings.namespace).map_err(none_stored)?;
@@ -152,9 +152,7 @@ async fn delete_one(session: &Session, acl: &Acl) -> Result<(), Refusal> {
         Ok(())
     };
     let before = change(session, &name, remove).await?;
-    if by_group_ids(session, &before).contains(acl)
-        && session.gateway.level.has_reached(OPERATION_ACLS_LEVEL).await?
-    {
+    if by_group_ids(session, &before).contains(acl) && session.gateway.features.has(Feature::OperationAcls) {
         return Err(invalid(
             "a rule for this name also covers other objects: change it with `phalanx access`",
         ));
@@ -166,7 +164,7 @@ async fn find(session: &Session, filter: &AclFilter) -> Result<Vec<Acl>, Refusal
     let namespace = &session.gateway.settings.namespace;
     let mut found = Vec::new();
     let all = entries(session).await?;
-    let knows_client_names = session.gateway.level.has_reached(OPERATION_ACLS_LEVEL).await?;
+    let knows_client_names = session.gateway.features.has(Feature::OperationAcls);
     let acls_of = if knows_client_names { acl::from_rule } else { acl::from_stored_names };
     for entry in all {
         let mut seen = BTreeSet::new();

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use phalanx_client::AccessAction;
+use phalanx_levels::Feature;
 use tokio::time::{Instant, timeout_at};
 
 use super::acls::group_operations;
@@ -16,7 +17,6 @@ use crate::connection::Session;
 use crate::coordinator::Coordinator;
 use crate::coordinator::consumers::{Heartbeat, JOIN_EPOCH, PAUSE_EPOCH, TopicsByName};
 use crate::error::Refusal;
-use crate::feature_level::{CONSUMER_PROTOCOL_LEVEL, MIXED_GROUPS_LEVEL};
 
 /// Bytes in the key of a member's journal row, in addition to the group id and the member id.
 const KEY_OVERHEAD_BYTES: usize = 14;
@@ -33,15 +33,14 @@ pub(crate) async fn heartbeat(
     let answered = async {
         check(&request, &session.gateway.settings)?;
         let coordinator = coordinator_for(session, &request.group_id).await?;
-        let is_possible = session.gateway.level.has_reached(CONSUMER_PROTOCOL_LEVEL).await;
-        if !is_possible.map_err(|_| ErrorCode::CoordinatorLoadInProgress)? {
+        if !session.gateway.features.has(Feature::ConsumerProtocol) {
             let message = "group.protocol=consumer needs feature level 9: run `phalanx cluster upgrade`";
             return Err(Refusal::new(ErrorCode::UnsupportedVersion, message));
         }
         let timing = session.gateway.group_configs.get(&request.group_id).consumer;
         // The two ids share one key, so each may take half of its length.
         let key_bytes = request.group_id.len() + request.member_id.len() + KEY_OVERHEAD_BYTES;
-        session.check_id_bytes(key_bytes.div_ceil(2), ErrorCode::InvalidRequest).await?;
+        session.check_id_bytes(key_bytes.div_ceil(2), ErrorCode::InvalidRequest)?;
         // If the catalog does not respond in time, the member keeps its current topics.
         let deadline = Instant::now() + timing.heartbeat_interval / 2;
         let mut topics = None;
@@ -51,8 +50,7 @@ pub(crate) async fn heartbeat(
         }
         let heartbeat = Heartbeat {
             classic_topics: classic_topics(session, &coordinator, &request).await?,
-            stores_details: timeout_at(deadline, session.gateway.level.is_at_least(MIXED_GROUPS_LEVEL)).await
-                == Ok(true),
+            stores_details: session.gateway.features.has(Feature::MixedGroups),
             request,
             topics,
             client_id: &header.client_id,
@@ -80,7 +78,7 @@ async fn classic_topics(
         return Ok(None);
     }
     let Some(names) = coordinator.topics_to_upgrade(&request.group_id) else { return Ok(None) };
-    if !can_mix(session).await? {
+    if !can_mix(session) {
         let message = "both protocols in one group need feature level 10: run `phalanx cluster upgrade`";
         return Err(Refusal::new(ErrorCode::GroupIdNotFound, message));
     }

@@ -11,6 +11,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use phalanx_client::AccessAction;
 use phalanx_kafka_records::{ProducerStamp, RecordBatch};
+use phalanx_levels::Feature;
 use tokio::time::Instant;
 
 use super::transactions::tell_abortable;
@@ -20,7 +21,6 @@ use crate::connection::Session;
 use crate::coordinator::TransactionTopicRow;
 use crate::coordinator::transactions::peers::{self, PeerQuestion};
 use crate::error::Refusal;
-use crate::feature_level::MARKERS_LEVEL;
 use crate::gateway::GatewayState;
 
 /// How long a response of the coordinator is cached.
@@ -168,15 +168,7 @@ pub(super) async fn enlist(
         transaction.gateway_to_ask = Some(Arc::clone(&session.gateway));
         return Ok(transaction);
     }
-    let level = &session.gateway.level;
-    // Another broker may just have told the client of the upgrade. A batch that was staged without its
-    // partition being added would be left out of the commit.
-    let has_markers = if adds {
-        level.has_reached(MARKERS_LEVEL).await.map_err(|_| ErrorCode::NotEnoughReplicas)?
-    } else {
-        level.is_at_least(MARKERS_LEVEL).await
-    };
-    if has_markers {
+    if session.gateway.features.has(Feature::Markers) {
         let answer = peers::ask(&session.gateway, &transaction.question(topics, adds)).await;
         transaction.number =
             answer.inspect_err(|_| transaction.forget()).map_err(|error| refusal(error, version))?;

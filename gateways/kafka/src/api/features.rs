@@ -2,12 +2,12 @@
 //! cluster's feature level.
 
 use phalanx_client::AccessAction;
+use phalanx_levels::Feature;
 
 use crate::codec::ErrorCode;
 use crate::codec::messages::*;
 use crate::connection::Session;
 use crate::error::Refusal;
-use crate::feature_level::{CONSUMER_PROTOCOL_LEVEL, KAFKA_4_FEATURES_LEVEL};
 use crate::gateway::GatewayState;
 
 /// The level of `transaction.version`. With 2, producers use the transactions of KIP-890.
@@ -18,7 +18,7 @@ pub(super) const RELEASE: &str = "3.9-IV0";
 /// The level of `metadata.version` that stands for [`RELEASE`].
 const METADATA_VERSION: i16 = 21;
 
-struct Feature {
+struct Flag {
     name: &'static str,
     /// The feature's version while the cluster is below `level`. 0 means disabled.
     lowest: i16,
@@ -27,15 +27,15 @@ struct Feature {
     level: u32,
 }
 
-const FEATURES: [Feature; 4] = [
-    Feature { name: "group.version", lowest: 0, highest: 1, level: CONSUMER_PROTOCOL_LEVEL },
-    Feature { name: "metadata.version", lowest: METADATA_VERSION, highest: METADATA_VERSION, level: 0 },
-    Feature { name: "share.version", lowest: 0, highest: 2, level: KAFKA_4_FEATURES_LEVEL },
-    Feature {
+const FEATURES: [Flag; 4] = [
+    Flag { name: "group.version", lowest: 0, highest: 1, level: Feature::ConsumerProtocol.level() },
+    Flag { name: "metadata.version", lowest: METADATA_VERSION, highest: METADATA_VERSION, level: 0 },
+    Flag { name: "share.version", lowest: 0, highest: 2, level: Feature::Kafka4Features.level() },
+    Flag {
         name: "transaction.version",
         lowest: 0,
         highest: TRANSACTION_VERSION,
-        level: KAFKA_4_FEATURES_LEVEL,
+        level: Feature::Kafka4Features.level(),
     },
 ];
 
@@ -49,7 +49,7 @@ pub(crate) async fn announce(gateway: &GatewayState, version: i16, response: &mu
     }));
     if let Some(level) = gateway.health.feature_level().await {
         // The client's next request may rely on the level.
-        gateway.level.note(level);
+        gateway.features.raise(level);
         response.finalized_features_epoch = level.into();
         response.finalized_features = finalized(level);
     }
@@ -85,7 +85,7 @@ pub(crate) async fn update(session: &Session, request: UpdateFeaturesRequest) ->
 
 /// The finalized features at a feature level. As in Kafka, disabled features are omitted.
 fn finalized(level: u32) -> Vec<FinalizedFeatureKey> {
-    let finalize = |feature: &Feature| {
+    let finalize = |feature: &Flag| {
         let version = if level >= feature.level { feature.highest } else { feature.lowest };
         FinalizedFeatureKey {
             name: feature.name.to_owned(),

@@ -1,12 +1,13 @@
 //! The resource `GROUP` of `DescribeConfigs`, `AlterConfigs` and `IncrementalAlterConfigs`.
 
+use phalanx_levels::Feature;
+
 use crate::acl::operations::{ALTER_GROUP_CONFIGS, READ_GROUP_CONFIGS};
 use crate::codec::ErrorCode;
 use crate::codec::messages::*;
 use crate::config::Settings;
 use crate::connection::Session;
 use crate::error::Refusal;
-use crate::feature_level::GROUP_CONFIGS_LEVEL;
 use crate::group_configs::GivenConfigs;
 use crate::group_configs::known::{self, Known};
 
@@ -88,7 +89,7 @@ async fn alter(
 ) -> Result<(), Refusal> {
     session.check_group_operation(&ALTER_GROUP_CONFIGS, name, Some("kafka/AlterConfigs")).await?;
     check_named(name)?;
-    if !session.gateway.level.has_reached(GROUP_CONFIGS_LEVEL).await? {
+    if !session.gateway.features.has(Feature::GroupConfigs) {
         return Err(invalid("settings of groups need feature level 10: run `phalanx cluster upgrade`"));
     }
     session.gateway.group_configs.change(name, only_validates, edit).await

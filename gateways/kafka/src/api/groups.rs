@@ -19,7 +19,7 @@ const LOOKUP_WAIT_MAX: Duration = Duration::from_millis(500);
 /// Checks that the caller may be a member of this group, and returns the coordinator.
 pub(super) async fn coordinator_for(session: &Session, group: &str) -> Result<Arc<Coordinator>, ErrorCode> {
     session.check_group(AccessAction::Receive, group, Some("kafka/group.read"))?;
-    session.check_id_bytes(group.len(), ErrorCode::InvalidGroupId).await?;
+    session.check_id_bytes(group.len(), ErrorCode::InvalidGroupId)?;
     if let Some(listing) = &session.listing {
         listing.note_group(group);
     }
@@ -53,7 +53,7 @@ pub(crate) async fn join(
         let join = Join::new(request, &joiner, &session.gateway.settings)?;
         let mut topics = None;
         if let Some(names) = coordinator.topics_to_join(&join) {
-            if !subscriptions::can_mix(session).await? {
+            if !subscriptions::can_mix(session) {
                 return Err(ErrorCode::InconsistentGroupProtocol);
             }
             topics = Some(subscriptions::look_up_visible(session, names).await?);

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use phalanx_client::{AccessAction, unix_ms};
+use phalanx_levels::Feature;
 
 use super::code_of;
 use super::groups::coordinator_for;
@@ -14,7 +15,6 @@ use crate::connection::Session;
 use crate::coordinator::commits::as_classic_error;
 use crate::coordinator::{MemberClaim, OffsetRow};
 use crate::error::Refusal;
-use crate::feature_level::OFFSET_DETAILS_LEVEL;
 use crate::limits::COMMIT_ID_BYTES_MAX;
 use crate::topics::KafkaTopic;
 
@@ -81,7 +81,7 @@ pub(super) async fn check_offsets(
     for topic in &topics {
         found.push(session.topic(&topic.name).await);
     }
-    check_found(session, group, topics, found, retention_ms).await
+    check_found(session, group, topics, found, retention_ms)
 }
 
 /// Like [`check_offsets`], for topics given by id. The results are in request order and have no names.
@@ -95,10 +95,10 @@ pub(super) async fn check_offsets_by_id(
         .into_iter()
         .map(|topic| OffsetCommitRequestTopic { name: String::new(), partitions: topic.partitions })
         .collect();
-    check_found(session, group, topics, session.topics_by_id(&ids).await, None).await
+    check_found(session, group, topics, session.topics_by_id(&ids).await, None)
 }
 
-async fn check_found(
+fn check_found(
     session: &Session,
     group: &str,
     topics: Vec<OffsetCommitRequestTopic>,
@@ -111,13 +111,13 @@ async fn check_found(
     let count: usize = topics.iter().map(|topic| topic.partitions.len()).sum();
     let is_group_valid = match session.check_group(AccessAction::Receive, group, Some("kafka/group.read")) {
         Ok(()) if count * group.len() > COMMIT_ID_BYTES_MAX => Err(ErrorCode::InvalidCommitOffsetSize),
-        Ok(()) => session.check_id_bytes(group.len(), ErrorCode::InvalidGroupId).await,
+        Ok(()) => session.check_id_bytes(group.len(), ErrorCode::InvalidGroupId),
         denied => denied,
     };
     let has_epochs =
         topics.iter().flat_map(|topic| &topic.partitions).any(|one| one.committed_leader_epoch >= 0);
-    let keeps_details = (has_epochs || retention_ms.is_some())
-        && session.gateway.level.is_at_least(OFFSET_DETAILS_LEVEL).await;
+    let keeps_details =
+        (has_epochs || retention_ms.is_some()) && session.gateway.features.has(Feature::OffsetDetails);
     for (OffsetCommitRequestTopic { name, partitions }, topic) in topics.into_iter().zip(found) {
         let mut check = |OffsetCommitRequestPartition {
                              partition_index: index,

@@ -9,11 +9,11 @@ use std::time::SystemTime;
 use bytes::Bytes;
 use phalanx_client::unix_ms;
 use phalanx_kafka_records::{BatchSummary, RecordBatch};
+use phalanx_levels::Feature;
 
 use super::produce::{BatchRefusal, INVALID_RECORDS_MAX};
 use crate::codec::ErrorCode;
 use crate::error::Refusal;
-use crate::feature_level::TIMESTAMP_LIMITS_LEVEL;
 use crate::gateway::GatewayState;
 use crate::topics::configs::TopicConfigs;
 
@@ -25,7 +25,7 @@ pub(super) async fn check(
 ) -> Result<(), BatchRefusal> {
     if let Some(skew_ms) = configs.allowed_skew_ms()
         && !configs.has_append_time()
-        && gateway.level.is_at_least(TIMESTAMP_LIMITS_LEVEL).await
+        && gateway.features.has(Feature::TimestampLimits)
     {
         check_times(gateway, batch, summary, skew_ms).await?;
     }

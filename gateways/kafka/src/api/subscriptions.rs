@@ -2,24 +2,20 @@
 
 use std::collections::BTreeSet;
 
+use phalanx_levels::Feature;
+
 use super::in_order;
 use crate::codec::ErrorCode;
 use crate::connection::Session;
 use crate::coordinator::consumers::{SubscribedTopics, TopicsByName};
 use crate::error::Refusal;
-use crate::feature_level::MIXED_GROUPS_LEVEL;
 use crate::limits::{SUBSCRIBED_PARTITIONS_MAX, SUBSCRIBED_TOPICS_MAX};
 use crate::topics::KafkaTopic;
 use crate::topics::pattern::compile;
 
 /// Whether every node is able to coordinate a group that mixes classic and consumer protocol members.
-pub(super) async fn can_mix(session: &Session) -> Result<bool, ErrorCode> {
-    session
-        .gateway
-        .level
-        .has_reached(MIXED_GROUPS_LEVEL)
-        .await
-        .map_err(|_| ErrorCode::CoordinatorLoadInProgress)
+pub(super) fn can_mix(session: &Session) -> bool {
+    session.gateway.features.has(Feature::MixedGroups)
 }
 
 /// Looks up the topics of a classic member. Topics that it may not describe count as missing: the member

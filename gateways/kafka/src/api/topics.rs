@@ -64,7 +64,7 @@ pub(crate) async fn create_one(
     }
     let mut configs = gateway.settings.with_defaults(configs_from(&topic.configs)?);
     configs.check_together(&TopicConfigs::default())?;
-    gateway.topics.fit_level(&mut configs).await?;
+    gateway.topics.fit_level(&mut configs)?;
     assignments::check_new_topic(session, topic).await?;
     warn_of_unmet(session, name, &configs).await;
     let factor = assignments::replication_factor(session).await;

@@ -6,6 +6,7 @@ use std::time::SystemTime;
 
 use phalanx_client::{AccessAction, LogProducer, unix_ms};
 use phalanx_gateway::Resource;
+use phalanx_levels::Feature;
 
 use super::code_of;
 use crate::acl::TRANSACTION_PREFIX;
@@ -15,7 +16,6 @@ use crate::connection::Session;
 use crate::coordinator::transactions::STATES;
 use crate::coordinator::transactions::peers::{self, PeerQuestion};
 use crate::error::Refusal;
-use crate::feature_level::MARKERS_LEVEL;
 use crate::topics::pattern::compile;
 
 /// Once a `DescribeProducers` response has more producers than this, the remaining partitions get an error.
@@ -113,7 +113,7 @@ pub(crate) async fn describe_producers(
             let mut producers = Vec::new();
             let read = async {
                 let (_, log) = session.log_of(&topic, index, AccessAction::Browse)?;
-                if !session.gateway.level.is_at_least(MARKERS_LEVEL).await {
+                if !session.gateway.features.has(Feature::Markers) {
                     return Err(Refusal::new(
                         ErrorCode::UnsupportedVersion,
                         "first run `phalanx cluster upgrade`",
@@ -202,7 +202,7 @@ async fn abort_in(
 ) -> Result<(), ErrorCode> {
     let topic = session.topic(name).await;
     let (_, log) = session.log_of(&topic, index, AccessAction::Observe).map_err(|refusal| refusal.code)?;
-    if !session.gateway.level.is_at_least(MARKERS_LEVEL).await {
+    if !session.gateway.features.has(Feature::Markers) {
         return Err(ErrorCode::UnsupportedVersion);
     }
     let question = PeerQuestion { producer_id, epoch, aborts_in: Some(log), ..Default::default() };

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use phalanx_client::AccessAction;
+use phalanx_levels::Feature;
 
 use super::code_of;
 use super::offsets::{check_offsets, set_error, topic_error};
@@ -11,7 +12,6 @@ use crate::codec::messages::*;
 use crate::connection::Session;
 use crate::coordinator::transactions::Ending;
 use crate::coordinator::{Coordinator, MemberClaim, ProducerClaim, TransactionTopicRow, new_producer_id};
-use crate::feature_level::MARKERS_LEVEL;
 
 /// Maps `INVALID_PRODUCER_EPOCH` to `PRODUCER_FENCED` for request versions that know that code (KIP-588).
 fn tell_fenced(error: ErrorCode, is_understood: bool) -> ErrorCode {
@@ -26,7 +26,7 @@ pub(super) fn tell_abortable(error: ErrorCode, is_understood: bool) -> ErrorCode
 
 async fn coordinator_for(session: &Session, transactional_id: &str) -> Result<Arc<Coordinator>, ErrorCode> {
     session.check_transactional_id(transactional_id)?;
-    session.check_id_bytes(transactional_id.len(), ErrorCode::InvalidRequest).await?;
+    session.check_id_bytes(transactional_id.len(), ErrorCode::InvalidRequest)?;
     session.gateway.coordinator().await
 }
 
@@ -217,12 +217,7 @@ pub(crate) async fn commit_offsets(
         // This version comes without `AddOffsetsToTxn` (KIP-890).
         if version >= 5
             && coordinator.verify(producer, &[]).await.is_err()
-            && session
-                .gateway
-                .level
-                .has_reached(MARKERS_LEVEL)
-                .await
-                .map_err(|_| ErrorCode::CoordinatorNotAvailable)?
+            && session.gateway.features.has(Feature::Markers)
         {
             begin(session, producer, &[]).await?;
         }

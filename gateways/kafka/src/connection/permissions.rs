@@ -8,13 +8,13 @@ use std::sync::Arc;
 use phalanx_client::AccessAction::{Manage, Observe};
 use phalanx_client::{AccessAction, AccessQuestion};
 use phalanx_gateway::Resource;
+use phalanx_levels::Feature;
 
 use super::Session;
 use crate::acl::GROUP_PREFIX;
 use crate::acl::operations::{ALTER_TOPIC, CLUSTER, CLUSTER_NAME, DELETE_TOPIC, Operation};
 use crate::codec::ErrorCode;
 use crate::error::Refusal;
-use crate::feature_level::OPERATION_ACLS_LEVEL;
 use crate::topics::{KafkaTopic, partition_names};
 
 /// Maximum access checks that a node accepts in one call.
@@ -87,9 +87,9 @@ impl Session {
         request: Option<&'static str>,
     ) -> Result<(), Refusal> {
         let all_names = [names, &[operation.rule_name(resource)]].concat();
-        if let Some(granting) = self.granting_name(operation, resource, names).await
+        if let Some(granting) = self.granting_name(operation, resource, names)
             && !Box::pin(self.is_any_denied(operation.action, &all_names)).await?
-            && !self.is_managing_denied(names).await
+            && !self.is_managing_denied(names)
         {
             self.allows(operation.action, &granting, request);
             return Ok(());
@@ -102,7 +102,7 @@ impl Session {
     }
 
     /// The rule name that grants the operation to the caller. Another rule may still deny it.
-    async fn granting_name(&self, operation: &Operation, resource: &str, names: &[String]) -> Option<String> {
+    fn granting_name(&self, operation: &Operation, resource: &str, names: &[String]) -> Option<String> {
         let has_all = |action| names.iter().all(|name| self.allows(action, name, None));
         if !names.is_empty() && has_all(Manage) {
             return names.first().cloned();
@@ -110,11 +110,10 @@ impl Session {
         let own = operation.rule_name(resource);
         let only_reads = operation.action == Observe;
         // Below the feature level that has ACLs for reading configs, describing a resource implies it.
-        let is_ungated =
-            async { matches!(self.gateway.level.has_reached(OPERATION_ACLS_LEVEL).await, Ok(false)) };
+        let is_ungated = !self.gateway.features.has(Feature::OperationAcls);
         if self.allows(operation.action, &own, None)
             || only_reads && operation.kind == CLUSTER && self.allows_for_cluster(Observe)
-            || only_reads && has_all(Observe) && is_ungated.await
+            || only_reads && has_all(Observe) && is_ungated
         {
             return Some(own);
         }
@@ -123,13 +122,13 @@ impl Session {
 
     /// Whether a rule denies `manage` on any of `names`. This needs its own check: reading configs is part of
     /// `manage`, but a rule for `*` also covers the synthetic name of that operation. It is always `false`
-    /// while the cluster is known to be below the feature level that has ACLs for operations.
-    async fn is_managing_denied(&self, names: &[String]) -> bool {
+    /// while the cluster is below the feature level that has ACLs for operations.
+    fn is_managing_denied(&self, names: &[String]) -> bool {
         let namespace = &self.gateway.settings.namespace;
         let is_denied = names.iter().any(|name| {
             self.gateway.callers.denies(&self.caller, Manage, Resource::Name { namespace, name })
         });
-        is_denied && !matches!(self.gateway.level.has_reached(OPERATION_ACLS_LEVEL).await, Ok(false))
+        is_denied && self.gateway.features.has(Feature::OperationAcls)
     }
 
     /// Whether a deny rule decides `action` on any of `names`. Denying other actions can remove `observe`, so

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use futures::future::OptionFuture;
 use phalanx_client::{AccessAction, Client};
 use phalanx_gateway::{Caller, LoginOrigin, Peer, Resource};
+use phalanx_levels::Feature;
 
 use super::listing::Listing;
 use crate::acl::{GROUP_PREFIX, TRANSACTION_PREFIX};
@@ -16,7 +17,6 @@ use crate::api::throttled_reads::ThrottledReads;
 use crate::brokers::Network;
 use crate::codec::{ErrorCode, Uuid};
 use crate::error::Refusal;
-use crate::feature_level::LONG_IDS_LEVEL;
 use crate::gateway::GatewayState;
 use crate::limits::{ID_BYTES_MAX, SHORT_ID_BYTES_MAX};
 use crate::partitions::AppendLanes;
@@ -252,12 +252,9 @@ impl Session {
     }
 
     /// Checks that every node is able to coordinate an id of this length, and fails with `error` otherwise.
-    pub(crate) async fn check_id_bytes(&self, bytes: usize, error: ErrorCode) -> Result<(), ErrorCode> {
-        if bytes <= SHORT_ID_BYTES_MAX {
-            return Ok(());
-        }
-        let is_possible = self.gateway.level.has_reached(LONG_IDS_LEVEL).await;
-        is_possible.map_err(|_| ErrorCode::CoordinatorLoadInProgress)?.then_some(()).ok_or(error)
+    pub(crate) fn check_id_bytes(&self, bytes: usize, error: ErrorCode) -> Result<(), ErrorCode> {
+        let is_possible = bytes <= SHORT_ID_BYTES_MAX || self.gateway.features.has(Feature::LongIds);
+        is_possible.then_some(()).ok_or(error)
     }
 
     /// Awaits `wait` for a group member, and fails as soon as the caller loses the permission to be a member.

@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use phalanx_client::{Error, Message, TopicLog};
+use phalanx_levels::Feature;
 use prost::Message as _;
 use tokio::sync::{Mutex, OnceCell};
 use tokio::time::{Instant, sleep, timeout_at};
@@ -21,7 +22,6 @@ use tokio::time::{Instant, sleep, timeout_at};
 use super::journal::{OWNER_KEY, TOPIC};
 use super::rows::{Row, TransactionPhase, TransactionRow};
 use crate::codec::ErrorCode;
-use crate::feature_level::MARKERS_LEVEL;
 use crate::gateway::GatewayState;
 use crate::topics::KafkaTopic;
 
@@ -110,7 +110,7 @@ impl StagedTransactions {
         if self.are_over.load(Ordering::Relaxed) {
             return Ok(Vec::new());
         }
-        let has_markers = gateway.level.is_at_least(MARKERS_LEVEL).await;
+        let has_markers = gateway.features.has(Feature::Markers);
         let earlier_reads = self.begun_reads.load(Ordering::SeqCst);
         let mut reader = self.reader.lock().await;
         // All who wait for the lock share the next read.

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
 
 use futures::FutureExt as _;
-use phalanx_gateway::BOOKS_LEVEL;
+use phalanx_levels::Feature;
 use tokio::time::timeout;
 
 use super::lag::ConsumedTopics;
@@ -68,7 +68,7 @@ impl GatewayState {
 
     async fn tell_coordinator(&self, partitions: Vec<NamedPartition>, topic_to_delete: Option<String>) {
         // Without a journal there are no groups, and asking the coordinator would create a journal.
-        if !self.level.is_at_least(BOOKS_LEVEL).await || self.has_journal().await == Some(false) {
+        if !self.features.has(Feature::Books) || self.has_journal().await == Some(false) {
             return;
         }
         let mut question = PeerQuestion { topic_to_delete, ..PeerQuestion::default() };
@@ -131,7 +131,7 @@ impl Coordinator {
     }
 
     async fn book_each(&self, gateway: &GatewayState, partitions: Vec<NamedPartition>) {
-        if partitions.is_empty() || !gateway.level.is_at_least(BOOKS_LEVEL).await {
+        if partitions.is_empty() || !gateway.features.has(Feature::Books) {
             return;
         }
         let mut bookings = Vec::new();

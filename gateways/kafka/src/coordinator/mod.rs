@@ -29,6 +29,7 @@ use std::time::{Duration, SystemTime};
 
 use parking_lot::Mutex;
 use phalanx_client::{Error, unix_ms};
+use phalanx_levels::Feature;
 use tokio::sync::{Notify, oneshot, watch};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -45,7 +46,6 @@ pub(crate) use self::transactions::{ProducerClaim, new_producer_id};
 use crate::brokers::Network;
 use crate::codec::ErrorCode;
 use crate::config::Settings;
-use crate::feature_level::WHOLE_COMMITS_LEVEL;
 use crate::gateway::GatewayState;
 use crate::limits::COORDINATOR_BYTES_MAX;
 
@@ -143,7 +143,7 @@ async fn coordinate(gateway: &GatewayState) -> Result<(), Error> {
     while !gateway.brokers.is_confirmed_coordinator().await? {
         sleep(RETRY_PAUSE).await;
     }
-    let ignores_limits = gateway.level.is_at_least(WHOLE_COMMITS_LEVEL).await;
+    let ignores_limits = gateway.features.has(Feature::WholeCommits);
     let (journal, rows) = Journal::take_over(&gateway.own, ignores_limits).await?;
     let coordinator = Arc::new(Coordinator {
         state: Mutex::new(CoordinatorState::from_rows(rows)),

@@ -9,13 +9,13 @@ use std::collections::{BTreeMap, HashMap};
 
 use phalanx_client::{Client, Error, FetchedMessage, Message, ProducerSequence, TopicSettings};
 use phalanx_kafka_records::{RecordBatch, whole_batch};
+use phalanx_levels::Feature;
 use ring::digest::{SHA256, digest};
 
 use super::rows::TransactionRow;
 use crate::api::in_order;
 use crate::codec::ErrorCode;
 use crate::error::Refusal;
-use crate::feature_level::WHOLE_COMMITS_LEVEL;
 use crate::gateway::GatewayState;
 use crate::limits::BATCH_BYTES_MAX;
 use crate::partitions::{CheckedBatch, Destination, append_all};
@@ -92,7 +92,7 @@ pub(super) async fn carry_out(gateway: &GatewayState, row: &TransactionRow) -> R
     let stage = gateway.own.log(row.stage());
     let mut sequences: HashMap<StagedFor, u32> = HashMap::new();
     let mut offset = row.stage_start;
-    let ignores_limits = gateway.level.is_at_least(WHOLE_COMMITS_LEVEL).await;
+    let ignores_limits = gateway.features.has(Feature::WholeCommits);
     while offset < row.stage_end {
         let page = match stage.fetch(offset, 0).await {
             // A stage is deleted only after its commit. The journal of a backup may be older than that.

@@ -9,12 +9,12 @@ use phalanx_client::{
     AppendBatch, AppendMessage, Appended, Client, Error, Message, ProducerSequence, TopicLog, unix_ms,
 };
 use phalanx_kafka_records::{BatchSummary, CONTENT_TYPE, Record, RecordBatch, to_fitting_message};
+use phalanx_levels::Feature;
 
 use super::{parts, transactional};
 use crate::codec::ErrorCode;
 use crate::coordinator::stage;
 use crate::error::Refusal;
-use crate::feature_level::{APPEND_OPTIONS_LEVEL, APPEND_TIME_LEVEL};
 use crate::gateway::GatewayState;
 use crate::topics::KafkaTopic;
 
@@ -66,8 +66,7 @@ impl CheckedBatch {
         gateway: &GatewayState,
         topic: &KafkaTopic,
     ) -> Result<impl Iterator<Item = AppendMessage> + Send + use<>, Refusal> {
-        let has_append_time =
-            self.batch.has_append_time() && gateway.level.is_at_least(APPEND_TIME_LEVEL).await;
+        let has_append_time = self.batch.has_append_time() && gateway.features.has(Feature::AppendTime);
         let is_compacted = topic.is_compacted;
         let bytes_max = gateway.settings.batch_bytes_max();
         let convert = move |(_, record): (i64, Record)| {
@@ -224,7 +223,7 @@ pub(super) async fn append(
         let ahead_ms =
             |one: &AppendMessage| one.time_ms?.checked_sub(now_ms).filter(|ms| *ms >= AHEAD_MS_MIN);
         if batch.is_continued || batch.messages.iter().any(|one| one.deletes_key || ahead_ms(one).is_some()) {
-            let is_supported = gateway.level.is_at_least(APPEND_OPTIONS_LEVEL).await;
+            let is_supported = gateway.features.has(Feature::LogTransactions);
             batch.is_continued &= is_supported;
             for one in &mut batch.messages {
                 one.deletes_key &= is_supported;

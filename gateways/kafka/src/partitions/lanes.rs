@@ -149,7 +149,7 @@ async fn drain(
                 refused.lock().note(log, producer, &mut outcome);
             }
             if one.transaction != 0 || to.stage.is_some() {
-                outcome = Box::pin(transactional::explain(&gateway, &to, outcome)).await;
+                outcome = transactional::explain(&gateway, &to, outcome);
             } else if let Some(producer) = one.producer {
                 retries.lock().note(&to.topic.name, to.partition, producer, outcome.as_mut().err());
             }

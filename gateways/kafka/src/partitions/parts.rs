@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use phalanx_client::limits::APPEND_MESSAGES_MAX;
 use phalanx_client::{Error, ProducerSequence, TopicLog};
+use phalanx_levels::Feature;
 use tokio::time::Instant;
 
 use super::append::{OVERHEAD_BYTES, append, refusal};
@@ -17,7 +18,6 @@ use super::{CheckedBatch, Destination, Stored};
 use crate::codec::ErrorCode;
 use crate::coordinator::stage::{CARRIER_BIT, SEQUENCE_MODULUS};
 use crate::error::Refusal;
-use crate::feature_level::WHOLE_COMMITS_LEVEL;
 use crate::gateway::GatewayState;
 
 /// Maximum of records times subscriptions in one append.
@@ -69,7 +69,7 @@ pub(super) async fn append_in_parts(
     let mut producer =
         one.producer.unwrap_or_else(|| ProducerSequence::new(rand::random::<u64>() | CARRIER_BIT, 0, 0));
     // Once a partition has accepted the first part, it must not reject the others for being full.
-    let passes_limits = gateway.level.is_at_least(WHOLE_COMMITS_LEVEL).await;
+    let passes_limits = gateway.features.has(Feature::WholeCommits);
     let own_log = gateway.own.log(to.topic.log_name(to.partition));
     let mut stored = Stored::default();
     let mut stored_count = 0;

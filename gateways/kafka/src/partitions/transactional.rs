@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use phalanx_client::TopicLog;
 use phalanx_kafka_records::{Record, RecordBatch, append_page};
+use phalanx_levels::Feature;
 use tokio::time::Instant;
 
 use super::{CheckedBatch, Destination, Stored};
 use crate::codec::ErrorCode;
 use crate::error::Refusal;
-use crate::feature_level::MARKERS_LEVEL;
 use crate::gateway::GatewayState;
 
 /// How long a partition is assumed to still have room.
@@ -70,7 +70,7 @@ pub(super) async fn confirm_repetition(
 }
 
 /// Maps the outcome of a batch to the one that makes a transactional producer react correctly.
-pub(super) async fn explain(
+pub(super) fn explain(
     gateway: &GatewayState,
     to: &Destination,
     outcome: Result<Stored, Refusal>,
@@ -90,7 +90,7 @@ pub(super) async fn explain(
         ErrorCode::InvalidProducerEpoch if to.stage.is_none() => retry,
         // A stage is deleted by the next epoch, and also by an upgrade.
         ErrorCode::UnknownTopicOrPartition if to.stage.is_some() => {
-            if gateway.level.has_reached(MARKERS_LEVEL).await.unwrap_or(true) {
+            if gateway.features.has(Feature::Markers) {
                 retry
             } else {
                 Refusal::new(

@@ -104,9 +104,9 @@ impl Relay for DeadLetterRelay<'_> {
     }
 
     async fn run(&mut self, stop: &CancellationToken) -> Result<(), Interruption> {
-        let GatewayState { own, level, move_memory, .. } = self.gateway;
+        let GatewayState { own, features, move_memory, .. } = self.gateway;
         let source = Source { client: own, queue: QUEUE, consumer_name: "dead letters" };
-        let mut mover = match Mover::open(source, level, move_memory).await {
+        let mut mover = match Mover::open(source, features, move_memory).await {
             // No group has asked for dead letters yet.
             Err(error) if error.is_queue_missing() => return Ok(()),
             opened => opened?,

@@ -7,6 +7,7 @@ use std::collections::HashSet;
 use std::hash::{BuildHasher as _, RandomState};
 use std::time::Duration;
 
+use phalanx_levels::Feature;
 use tokio::sync::{Mutex, MutexGuard};
 use tokio::time::sleep;
 
@@ -17,7 +18,6 @@ use crate::codec::ErrorCode;
 use crate::coordinator::Coordinator;
 use crate::coordinator::share::{ShareTopic, StoredUuid};
 use crate::error::Refusal;
-use crate::feature_level::SHARE_GROUPS_LEVEL;
 use crate::gateway::GatewayState;
 use crate::limits::CALLS_PER_REQUEST_MAX;
 use crate::topics::KafkaTopic;
@@ -61,9 +61,8 @@ impl<'a> LockedGroup<'a> {
     }
 
     /// Creates the share group, unless it exists.
-    pub(super) async fn create(&self) -> Result<(), Refusal> {
-        let is_possible = self.gateway.level.has_reached(SHARE_GROUPS_LEVEL).await;
-        if !is_possible.map_err(|_| ErrorCode::CoordinatorLoadInProgress)? {
+    pub(super) fn create(&self) -> Result<(), Refusal> {
+        if !self.gateway.features.has(Feature::ShareGroups) {
             let message = "share groups need feature level 10: run `phalanx cluster upgrade`";
             return Err(Refusal::new(ErrorCode::UnsupportedVersion, message));
         }

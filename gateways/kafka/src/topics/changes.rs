@@ -9,12 +9,12 @@ use std::sync::Arc;
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use phalanx_client::{Annotations, Error};
+use phalanx_levels::Feature;
 
 use super::configs::TopicConfigs;
 use super::{KIND, KafkaTopic, TopicRow, Topics, partition_name, uuid_of};
 use crate::codec::{ErrorCode, Uuid};
 use crate::error::{Refusal, ok_if_missing};
-use crate::feature_level::KAFKA_4_TOPICS_LEVEL;
 use crate::limits::CALLS_PER_REQUEST_MAX;
 
 /// The annotation of a partition that holds the id of its topic.
@@ -39,8 +39,8 @@ impl Topics {
         }
         // JSON tools read up to 53 bits exactly.
         let id = rand::random::<u64>() >> 11;
-        self.fit_level(&mut configs).await?;
-        let level = self.row_level().await;
+        self.fit_level(&mut configs)?;
+        let level = self.row_level();
         if level == 0 {
             configs.check_older_nodes()?;
         }
@@ -67,9 +67,9 @@ impl Topics {
             let before = row.configs.clone();
             edit(&mut row.partitions, &mut row.configs)?;
             row.configs.check_together(&before)?;
-            self.fit_level(&mut row.configs).await?;
+            self.fit_level(&mut row.configs)?;
             row.changing = true;
-            row.level = row.level.max(self.row_level().await);
+            row.level = row.level.max(self.row_level());
             if row.level == 0 {
                 row.configs.check_older_nodes()?;
             }
@@ -85,8 +85,8 @@ impl Topics {
 
     /// Adapts configs to the feature level: adds the fields of level 10, or below it rejects configs that
     /// need it.
-    pub(crate) async fn fit_level(&self, configs: &mut TopicConfigs) -> Result<(), Refusal> {
-        if configs.retention_check_ms.is_none() && !self.level.has_reached(KAFKA_4_TOPICS_LEVEL).await? {
+    pub(crate) fn fit_level(&self, configs: &mut TopicConfigs) -> Result<(), Refusal> {
+        if configs.retention_check_ms.is_none() && !self.features.has(Feature::Kafka4Topics) {
             return configs.fit_level_9();
         }
         configs.retention_check_ms = Some(self.retention_check_ms);

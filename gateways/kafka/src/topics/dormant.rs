@@ -2,11 +2,11 @@
 //! would delete or reject records, so they have no effect until they are set again (ADR 0087).
 
 use phalanx_client::{Client, Error, Record};
-use phalanx_gateway::upgrade::{DORMANT_SETTINGS_LEVEL, LevelStep, UpgradeNote};
+use phalanx_gateway::upgrade::{LevelStep, UpgradeNote};
+use phalanx_levels::Feature;
 
 use super::configs::TopicConfigs;
 use super::{KIND, TopicRow, Topics, decode_row};
-use crate::feature_level::KEY_RETENTION_LEVEL;
 
 const POLICY: &str = "cleanup.policy";
 /// The limits that can delete the latest record of a key under `compact,delete`.
@@ -21,11 +21,11 @@ const TIMESTAMP_LIMITS: [&str; 3] = [
 ];
 
 impl Topics {
-    pub(super) async fn decode(&self, record: &Record) -> Result<TopicRow, Error> {
+    pub(super) fn decode(&self, record: &Record) -> Result<TopicRow, Error> {
         let row = decode_row(record)?;
         let is_at_level_9 = row.has_unmarked_limits()
-            && self.level.is_at_least(KEY_RETENTION_LEVEL).await
-            && !self.level.is_at_least(DORMANT_SETTINGS_LEVEL).await;
+            && self.features.has(Feature::KeyRetention)
+            && !self.features.has(Feature::DormantSettings);
         Ok(row.with_dormant(is_at_level_9))
     }
 }
@@ -42,7 +42,7 @@ impl TopicRow {
     /// leaves that level, the catalog stores what is assumed here.
     fn with_dormant(mut self, is_at_level_9: bool) -> Self {
         if is_at_level_9 && self.has_unmarked_limits() {
-            self.level = KEY_RETENTION_LEVEL;
+            self.level = Feature::KeyRetention.level();
         } else if self.level == 0 {
             self.configs.mark_dormant();
         }
@@ -113,21 +113,21 @@ impl TopicConfigs {
 pub(crate) async fn preview_upgrade(client: Client, step: LevelStep) -> Result<Vec<UpgradeNote>, Error> {
     let mut notes = Vec::new();
     for record in client.records().list(KIND, "").await? {
-        let row = decode_row(&record)?.with_dormant(step.from == KEY_RETENTION_LEVEL);
+        let row = decode_row(&record)?.with_dormant(step.from == Feature::KeyRetention.level());
         if row.deleting {
             continue;
         }
         let object = format!("topic {}", record.key);
         for setting in row.configs.dormant_settings() {
-            if step.to >= DORMANT_SETTINGS_LEVEL {
+            if Feature::DormantSettings.is_in(step.to) {
                 notes.push(UpgradeNote::dormant(&object, &setting, "it is set again"));
-            } else if step.reaches(KEY_RETENTION_LEVEL) {
+            } else if step.reaches(Feature::KeyRetention) {
                 let text = format!("older nodes would delete or refuse records by {setting}");
                 notes.push(UpgradeNote::blocking(&object, &text));
             }
         }
         let has_size = !row.configs.is_compacted() && row.configs.limit("retention.bytes") != u64::MAX;
-        if has_size && step.reaches(KEY_RETENTION_LEVEL) {
+        if has_size && step.reaches(Feature::KeyRetention) {
             let text = "each partition may keep segment.bytes more than retention.bytes";
             notes.push(UpgradeNote::change(&object, text));
         }

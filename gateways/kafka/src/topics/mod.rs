@@ -20,7 +20,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use phalanx_client::{Client, Error, Extended, Record, Topic, TopicSettings, unix_ms};
-use phalanx_gateway::FeatureLevel;
+use phalanx_gateway::Features;
 use phalanx_gateway::RecordMirror;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
@@ -84,7 +84,7 @@ pub(crate) struct KafkaTopic {
 
 pub(crate) struct Topics {
     own: Client,
-    level: Arc<FeatureLevel>,
+    features: Features,
     retention_check_ms: u64,
     cache: TopicCache,
     /// Drops topics from the cache when their records change.
@@ -157,10 +157,10 @@ impl KafkaTopic {
 }
 
 impl Topics {
-    pub(crate) fn new(own: Client, level: Arc<FeatureLevel>, retention_check_ms: u64) -> Self {
+    pub(crate) fn new(own: Client, features: Features, retention_check_ms: u64) -> Self {
         let cache = TopicCache::new();
         let mirror = RecordMirror::new(own.records(), KIND, cache.clone());
-        Self { own, level, retention_check_ms, cache, mirror, settling: tokio::sync::Mutex::default() }
+        Self { own, features, retention_check_ms, cache, mirror, settling: tokio::sync::Mutex::default() }
     }
 
     /// Looks up a topic in the cache, which may be slightly stale. A missing topic is never cached.
@@ -204,7 +204,7 @@ impl Topics {
             }
         }
         for record in self.own.records().list(KIND, "").await? {
-            if let Some(row) = self.decode(&record).await.ok().filter(|row| !row.deleting && row.ready > 0) {
+            if let Some(row) = self.decode(&record).ok().filter(|row| !row.deleting && row.ready > 0) {
                 topics.insert(record.key.clone(), KafkaTopic::from_row(&record.key, row));
             }
         }
@@ -234,7 +234,7 @@ impl Topics {
     /// Reads a topic's row and its version.
     async fn read_row(&self, name: &str) -> Result<Option<(TopicRow, u64)>, Error> {
         let Some(record) = self.own.records().get(KIND, name).await? else { return Ok(None) };
-        Ok(Some((self.decode(&record).await?, record.version)))
+        Ok(Some((self.decode(&record)?, record.version)))
     }
 }
 

@@ -6,9 +6,9 @@
 use std::time::Duration;
 
 use phalanx_client::{Extended, TopicSettings};
+use phalanx_levels::Feature;
 
 use super::configs::TopicConfigs;
-use crate::feature_level::KEY_RETENTION_LEVEL;
 use crate::limits::{BATCH_BYTES_MAX, MIB};
 
 // The maximum values that a Phalanx topic allows.
@@ -48,7 +48,7 @@ impl TopicConfigs {
                 settings.extra.compacted_bytes = Some(bytes);
                 settings.extra.tombstone = span(RETAIN_MS_MAX);
             }
-        } else if level < KEY_RETENTION_LEVEL {
+        } else if !Feature::KeyRetention.is_in(level) {
             settings.retain = span(tombstone_ms(self.limit("min.compaction.lag.ms")));
         } else {
             settings.retain = span(self.uncompacted_ms());

@@ -5,13 +5,13 @@ use std::time::Duration;
 use phalanx_client::{Annotations, Extended, TopicSettings};
 use phalanx_gateway::LogLimit;
 use phalanx_gateway::catalog_objects::{Overlay, SettingValues};
+use phalanx_levels::Feature;
 
 use super::configs::TopicConfigs;
 use super::{KIND, TopicRow, Topics, partition_name};
 use crate::brokers::Brokers;
 use crate::config::Settings;
 use crate::error::Refusal;
-use crate::feature_level::{KAFKA_4_TOPICS_LEVEL, KEY_RETENTION_LEVEL};
 
 /// How often all topics are checked. A restore can bring back older topics at any time.
 const INTERVAL: Duration = Duration::from_secs(30);
@@ -23,13 +23,13 @@ impl Topics {
         let defaults = settings.with_defaults(TopicConfigs::default());
         loop {
             tokio::time::sleep(INTERVAL).await;
-            if !brokers.is_coordinator() || self.row_level().await == 0 {
+            if !brokers.is_coordinator() || self.row_level() == 0 {
                 continue;
             }
-            let follows_defaults = self.level.is_at_least(KAFKA_4_TOPICS_LEVEL).await;
+            let follows_defaults = self.features.has(Feature::Kafka4Topics);
             let Ok(records) = self.own.records().list(KIND, "").await else { continue };
             for record in records {
-                let Some(mut row) = self.decode(&record).await.ok().filter(|row| !row.deleting) else {
+                let Some(mut row) = self.decode(&record).ok().filter(|row| !row.deleting) else {
                     continue;
                 };
                 let is_affected = row.configs.changes_logs_at_level_9();
@@ -38,7 +38,7 @@ impl Topics {
                     row.level == 0 || follows_defaults && row.configs.retention_check_ms.is_none();
                 let outcome = if may_lack_names && row.configs.recognise_defaults(&defaults) {
                     self.put_row(&record.key, &row, record.version).await.map(drop).map_err(Refusal::from)
-                } else if is_affected && (row.level < KEY_RETENTION_LEVEL || row.changing) {
+                } else if is_affected && (!Feature::KeyRetention.is_in(row.level) || row.changing) {
                     self.change(&record.key, false, |_, _| Ok(())).await
                 } else if follows_defaults {
                     Box::pin(self.follow_defaults(&record.key, row, record.version, &defaults)).await
@@ -71,7 +71,7 @@ impl Topics {
             return Ok(());
         }
         let before = row.configs.settings(row.level);
-        let row = TopicRow { configs, level: row.level.max(KEY_RETENTION_LEVEL), ..row };
+        let row = TopicRow { configs, level: row.level.max(Feature::KeyRetention.level()), ..row };
         let after = row.configs.settings(row.level);
         // An ordinary change would overwrite native settings on a partition. The row is written last here,
         // because only the old row shows which settings are native.
@@ -90,8 +90,8 @@ impl Topics {
     }
 
     /// [`TopicRow::level`] for a row that is written now.
-    pub(super) async fn row_level(&self) -> u32 {
-        if self.level.is_at_least(KEY_RETENTION_LEVEL).await { KEY_RETENTION_LEVEL } else { 0 }
+    pub(super) fn row_level(&self) -> u32 {
+        if self.features.has(Feature::KeyRetention) { Feature::KeyRetention.level() } else { 0 }
     }
 }
 

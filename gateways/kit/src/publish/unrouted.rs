@@ -11,12 +11,13 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use phalanx_client::limits::BATCH_MESSAGES_MAX;
 use phalanx_client::{Client, EncodedMessage, Error, Message, SendAttempts, TopicSettings};
+use phalanx_levels::Feature;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use super::{BACKOFF, Outcome, OutcomeListener};
-use crate::{BOOKS_LEVEL, FeatureLevel, LogLimit, is_transient};
+use crate::{Features, LogLimit, is_transient};
 
 /// The topic whose books count the unroutable messages of a namespace.
 pub const UNROUTED_TOPIC: &str = "~gateway.unrouted";
@@ -28,7 +29,7 @@ const BOOKING_WAIT_MAX: Duration = Duration::from_secs(3);
 /// Counts the unroutable messages of one namespace. All that arrive during a call share the next one.
 pub struct UnroutedBooks {
     client: Client,
-    level: FeatureLevel,
+    features: Features,
     closed: CancellationToken,
     /// The counts that are not written yet. `None` if no task is running.
     waiting: Mutex<Option<Unbooked>>,
@@ -58,9 +59,8 @@ impl UnroutedBooks {
     /// Creates the books. `client` acts in the gateway's name. The first message creates the topic, unless
     /// `closed` is cancelled.
     #[must_use]
-    pub fn new(client: Client, closed: CancellationToken) -> Arc<Self> {
-        let level = FeatureLevel::new(client.clone());
-        Arc::new(Self { client, level, closed, waiting: Mutex::default() })
+    pub fn new(client: Client, features: Features, closed: CancellationToken) -> Arc<Self> {
+        Arc::new(Self { client, features, closed, waiting: Mutex::default() })
     }
 
     /// Passes outcomes on to `listener` once those that are [`Outcome::Unroutable`] are counted. Without
@@ -141,13 +141,8 @@ impl UnroutedBooks {
     }
 
     async fn book(&self, mut count: usize) -> Result<(), Error> {
-        let mut backoff = BACKOFF;
-        while !self.level.is_at_least(BOOKS_LEVEL).await {
-            // A level that could not be read yet may be high enough.
-            if self.level.knows(1) {
-                return Ok(());
-            }
-            backoff.wait().await;
+        if !self.features.has(Feature::Books) {
+            return Ok(());
         }
         while count > 0 {
             let stand_ins = vec![EncodedMessage::from(&Message::new("")); count.min(BATCH_MESSAGES_MAX)];
@@ -240,7 +235,7 @@ mod tests {
     async fn a_confirmed_message_without_a_queue_counts_once_over_lost_responses_and_a_new_leader() {
         let mut cluster = MemoryCluster::start().await;
         let client = cluster.client(1);
-        let books = UnroutedBooks::new(client.clone(), CancellationToken::new());
+        let books = UnroutedBooks::new(client.clone(), Features::newest(), CancellationToken::new());
         assert_eq!(publish(&books, 5, &Outcome::Stored).try_recv(), Ok(5));
         assert_eq!(publish(&books, 2_000, &Outcome::Unroutable).await, Ok(2_000));
 
@@ -261,7 +256,7 @@ mod tests {
     async fn an_outage_delays_confirmations_once_and_the_count_follows() {
         let mut cluster = MemoryCluster::start().await;
         let client = cluster.client(1);
-        let books = UnroutedBooks::new(client.clone(), CancellationToken::new());
+        let books = UnroutedBooks::new(client.clone(), Features::newest(), CancellationToken::new());
         books.count(1).await;
         assert_eq!(client.admin().books(UNROUTED_TOPIC).await.unwrap().accepted, 1);
 

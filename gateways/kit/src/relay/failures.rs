@@ -10,15 +10,14 @@ use std::time::{Duration, SystemTime};
 
 use parking_lot::Mutex;
 use phalanx_client::{Client, Error, Record, unix_ms};
+use phalanx_levels::Feature;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
-use crate::{Callers, FeatureLevel, LookupCache, Retention};
+use crate::{Callers, Features, LookupCache, Retention};
 
 /// Secret, because the records of all namespaces are in one.
 const KIND: &str = "~gateway.secret.relay-failures";
-/// Below this feature level, a node that delivers may not delete the record.
-const LEVEL: u32 = 10;
 const ROUND_PAUSE: Duration = Duration::from_secs(5);
 /// Every this many rounds, the expired records of other scopes, such as a deleted virtual host, are deleted
 /// too.
@@ -44,6 +43,7 @@ pub type FailureReasons = Arc<HashMap<String, String>>;
 /// The failures of the relays of one scope, such as a protocol.
 pub struct RelayFailures {
     client: Client,
+    features: Features,
     prefix: String,
     attempts: Mutex<HashMap<String, LastAttempt>>,
     reasons: LookupCache<(), Result<FailureReasons, Error>>,
@@ -84,6 +84,7 @@ impl RelayFailures {
     pub fn new(callers: &Callers, scope: &str) -> Self {
         Self {
             client: callers.own(),
+            features: callers.features().clone(),
             prefix: format!("{scope} "),
             attempts: Mutex::default(),
             reasons: LookupCache::new(1, READ_AGE_MAX, |_| Retention::Keep),
@@ -118,12 +119,11 @@ impl RelayFailures {
 
     /// Shares what was noted with the other nodes. It makes no call while no relay works, and never returns.
     pub async fn run(&self) {
-        let level = FeatureLevel::new(self.client.clone());
         for round in (0..ROUNDS_PER_CLEANUP).cycle() {
             sleep(ROUND_PAUSE).await;
             self.attempts.lock().retain(|_, attempt| attempt.at.elapsed() < ATTEMPT_AGE_MAX);
             let is_idle = self.attempts.lock().is_empty();
-            if is_idle || !level.is_at_least(LEVEL).await {
+            if is_idle || !self.features.has(Feature::RelayFailures) {
                 continue;
             }
             let prefix = if round == 0 { "" } else { self.prefix.as_str() };
@@ -245,7 +245,7 @@ mod tests {
         let broker = MemoryBroker::start().await.unwrap();
         let client = broker.client().await.unwrap();
         client.records().put(KIND, "test expired", STORED, None).await.unwrap();
-        let callers = Callers::new(client.clone(), OpenDirectory);
+        let callers = Callers::new(client.clone(), OpenDirectory, Features::newest());
         let [one, other] = [(); 2].map(|()| {
             let failures = Arc::new(RelayFailures::new(&callers, "test"));
             let running = Arc::clone(&failures);

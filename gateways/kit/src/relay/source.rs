@@ -3,9 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use phalanx_client::{Client, ConsumerBuilder};
+use phalanx_client::{Client, ConsumerBuilder, Error};
+use phalanx_levels::Feature;
 
 use super::memory::Account;
+use crate::Features;
 
 /// The client extends leases, so the messages of a dead node return after this time at the latest, whatever
 /// the queue's settings say.
@@ -25,6 +27,17 @@ pub struct Source<'a> {
 }
 
 impl Source<'_> {
+    /// Calls [`Client::record_relay`], unless the cluster cannot record relays yet.
+    ///
+    /// # Errors
+    /// One of the two queues is unavailable. The relay must not acknowledge its messages then.
+    pub async fn record_relay(self, features: &Features, namespace: &str, target: &str) -> Result<(), Error> {
+        if !features.has(Feature::RelayRecords) {
+            return Ok(());
+        }
+        Box::pin(self.client.record_relay(self.queue, namespace, target)).await
+    }
+
     pub(super) fn consumer(&self, account: &Arc<Account>) -> ConsumerBuilder {
         self.client
             .consumer(self.queue)

@@ -69,12 +69,12 @@ pub(crate) fn owner_of(stored: &Stored, annotations: &Annotations) -> Option<Own
 }
 
 impl PubSubCatalog {
-    async fn view<'a>(&'a self, viewer: &'a Viewer) -> Result<ProjectView<'a>, Refusal> {
+    fn view<'a>(&'a self, viewer: &'a Viewer) -> Result<ProjectView<'a>, Refusal> {
         let project = self.0.settings.project(viewer.namespace());
         if self.0.settings.namespace(project)? != viewer.namespace() {
             return Err(invalid(format!("the project {project} stands for another namespace")));
         }
-        self.0.require_level().await?;
+        self.0.require_level()?;
         let call = Call::new(Arc::clone(&self.0), viewer.caller.clone(), "pubsub.Objects");
         Ok(ProjectView { call, viewer, project })
     }
@@ -117,7 +117,7 @@ impl Catalog for PubSubCatalog {
 
     fn entries<'a>(&'a self, viewer: &'a Viewer, selection: Selection<'a>) -> Answer<'a, Vec<Entry>> {
         Box::pin(async move {
-            let view = match self.view(viewer).await {
+            let view = match self.view(viewer) {
                 // No client can have made anything here.
                 Err(Refusal(ObjectError::Invalid(_) | ObjectError::Conflict(_))) => return Ok(Vec::new()),
                 view => view?,
@@ -146,7 +146,7 @@ impl Catalog for PubSubCatalog {
         current: Option<&'a Spec>,
     ) -> Answer<'a, Plan<'a>> {
         Box::pin(async move {
-            let view = self.view(viewer).await?;
+            let view = self.view(viewer)?;
             Ok(match definition.kind.as_str() {
                 SCHEMA => schemas::object::plan(view, definition, current).await?,
                 TOPIC => topics::object::plan(view, definition, current)?,
@@ -166,7 +166,7 @@ impl Catalog for PubSubCatalog {
 
     fn send<'a>(&'a self, viewer: &'a Viewer, object: &'a Object, message: TestMessage) -> Answer<'a, ()> {
         Box::pin(async move {
-            let view = self.view(viewer).await?;
+            let view = self.view(viewer)?;
             let message = api::PubsubMessage {
                 data: message.body.into(),
                 attributes: message.headers.into_iter().collect(),
@@ -182,7 +182,7 @@ impl Catalog for PubSubCatalog {
         Box::pin(async move {
             viewer
                 .require(AccessAction::Manage, object.stored.first().map_or(&object.id.name, Stored::name))?;
-            let ProjectView { call, project, .. } = &self.view(viewer).await?;
+            let ProjectView { call, project, .. } = &self.view(viewer)?;
             let path = object.aliases[0].clone();
             let deleted = match object.id.kind.as_str() {
                 TOPIC if is_preview => {

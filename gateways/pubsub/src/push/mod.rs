@@ -21,6 +21,7 @@ use phalanx_gateway::{GatewayContext, RecordMirror};
 
 pub(crate) use accounts::check_accounts;
 pub(crate) use health::{author, obstacle, revoked_author, state_of};
+use phalanx_levels::Feature;
 use registration::Registrations;
 pub(crate) use registration::{check, is_unregistered, register, unregister};
 use relay::PushRelay;
@@ -28,9 +29,6 @@ pub(crate) use token::well_known;
 pub(crate) use upgrade::preview_upgrade;
 
 use crate::State;
-
-/// No registration exists below this feature level.
-const LEVEL: u32 = 9;
 
 /// What the relays of a gateway share.
 pub(crate) struct Push {
@@ -72,7 +70,7 @@ impl Push {
 /// Starts and stops relays as registrations come and go, until the shutdown.
 pub(crate) async fn run(state: Arc<State>) {
     let follow = async {
-        state.level.wait_for(LEVEL).await;
+        state.features.wait_for(Feature::PubSub).await;
         tokio::join!(
             state.push.registrations.follow(),
             supervise(&state),

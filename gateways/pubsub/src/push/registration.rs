@@ -11,6 +11,7 @@ use std::time::Duration;
 use phalanx_client::{AccessAction, Error, Record};
 use phalanx_gateway::push::{Endpoint, PushError, URL_BYTES_MAX, has_mask};
 use phalanx_gateway::{RecordTable, Resource};
+use phalanx_levels::Feature;
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 use tonic::Status;
@@ -32,8 +33,6 @@ const PROJECT_MAX: usize = 1_000;
 /// Room beyond both limits for registrations that replace others.
 const REPLACEMENTS_MAX: usize = 100;
 const EMAIL_BYTES_MAX: usize = 254;
-/// The feature level from which all relays know registrations that outlive their callers.
-pub(super) const OUTLIVES_CALLER_LEVEL: u32 = 10;
 /// Pause before [`adopt_earlier`] looks again.
 const ADOPTION_PAUSE: Duration = Duration::from_secs(5);
 
@@ -82,7 +81,7 @@ pub(crate) async fn register(
     config: &api::PushConfig,
 ) -> Result<String, Status> {
     let Some(mut registration) = admit(call, name, config)? else { return Ok(String::new()) };
-    registration.outlives_caller = call.state.level.has_reached(OUTLIVES_CALLER_LEVEL).await.or_status()?;
+    registration.outlives_caller = call.state.features.has(Feature::LastingPush);
     if registration.identity.is_some() {
         // Endpoints may fetch the keys before their first message, and keep them.
         call.state.push.keys.find_or_create().await?;
@@ -191,7 +190,7 @@ pub(super) async fn adopt_earlier(state: &State) {
             registrations.by_id.iter().filter(|(_, one)| is_due(one)).map(|(id, _)| id.clone()).collect()
         };
         for id in ids {
-            if state.level.is_at_least(OUTLIVES_CALLER_LEVEL).await
+            if state.features.has(Feature::LastingPush)
                 && let Err(error) = adopt(state, &id).await
             {
                 tracing::debug!(%error, "a push config still depends on its author");

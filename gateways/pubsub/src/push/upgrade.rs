@@ -2,9 +2,9 @@
 
 use phalanx_client::{AccessAction, AccessQuestion, Client, Error, subject};
 use phalanx_gateway::upgrade::{LevelStep, UpgradeNote};
+use phalanx_levels::Feature;
 
-use super::LEVEL;
-use super::registration::{KIND, OUTLIVES_CALLER_LEVEL, Registration};
+use super::registration::{KIND, Registration};
 use crate::resource::annotations::{self, PUSH_ID};
 
 /// The namespace of a gateway's own client, which writes all registrations.
@@ -12,7 +12,7 @@ const REGISTRATIONS_NAMESPACE: &str = "default";
 
 pub(crate) async fn preview_upgrade(client: Client, step: LevelStep) -> Result<Vec<UpgradeNote>, Error> {
     let mut notes = Vec::new();
-    if step.from < LEVEL || step.to < OUTLIVES_CALLER_LEVEL {
+    if !Feature::PubSub.is_in(step.from) || !Feature::LastingPush.is_in(step.to) {
         return Ok(notes);
     }
     let admin = client.admin();

@@ -3,6 +3,7 @@
 use std::time::SystemTime;
 
 use phalanx_client::{AccessAction, Peek, StandaloneSubscription};
+use phalanx_levels::Feature;
 use tonic::Status;
 
 use super::{check_same_project, read};
@@ -43,9 +44,12 @@ async fn to_snapshot(call: &Call, subscription: &Subscription, name: &SnapshotNa
     }
     let admin = client.admin();
     let holder = &snapshot.subscription.queue;
-    match admin.restore_backlog_of(NO_TOPIC, &subscription.name.native(), holder).await {
-        Err(error) if error.needs_feature_level() => {}
-        outcome => return outcome.or_status().map(drop),
+    if call.state.features.has(Feature::Ends) {
+        return admin
+            .restore_backlog_of(NO_TOPIC, &subscription.name.native(), holder)
+            .await
+            .or_status()
+            .map(drop);
     }
     let oldest_age = admin.queue_info(holder).await.or_status()?.oldest_age.unwrap_or_default();
     if subscriptions::settings::ttl(&subscription.resource).is_some_and(|ttl| ttl <= oldest_age) {

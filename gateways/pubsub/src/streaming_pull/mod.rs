@@ -17,11 +17,10 @@ use crate::acks::ConsumerId;
 use crate::grpc::{Requests, Responses};
 use crate::subscriber::{Subscriber, is_transient};
 use crate::{Call, subscriptions};
+use phalanx_levels::Feature;
 use request::Opening;
 use session::Session;
 
-/// Below this feature level a leader may know no grants, and send a whole window into the gateway's memory.
-const GRANTS_LEVEL: u32 = 10;
 /// Outstanding bytes of one stream below that level.
 const UNGRANTED_BYTES_MAX: u64 = 128 * 1024 * 1024;
 
@@ -42,7 +41,7 @@ fn retryable(status: Status) -> Status {
 }
 
 async fn open<'a>(call: &'a Call, opening: &Opening) -> Result<Box<Session<'a>>, Status> {
-    let has_grants = call.state.level.is_at_least(GRANTS_LEVEL).await;
+    let has_grants = call.state.features.has(Feature::Grants);
     let window_bytes = opening.window_bytes.min(if has_grants { u64::MAX } else { UNGRANTED_BYTES_MAX });
     loop {
         let subscriber = Subscriber::pulling(call, &opening.name).await?;

@@ -26,7 +26,7 @@ pub(super) async fn admit(call: &Call, route: &Route) -> Result<bool, Error> {
     let is_missing = found.is_none() && path.subscription.is_none();
     let action = if is_read && is_missing { AccessAction::Observe } else { AccessAction::Manage };
     let name = match found {
-        Some(found) => found.name_to_manage(scope).await?.to_owned(),
+        Some(found) => found.name_to_manage(scope).to_owned(),
         None => Box::pin(entity::name_to_manage_at(scope, path)).await?,
     };
     let operation = if is_read { "servicebus.GetEntity" } else { "servicebus.ChangeEntity" };

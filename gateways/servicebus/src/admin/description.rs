@@ -1,6 +1,7 @@
 //! `QueueDescription`, `TopicDescription` and `SubscriptionDescription`.
 
 use phalanx_client::AccessAction;
+use phalanx_levels::Feature;
 
 use super::runtime::{RuntimeState, filter_counts};
 use super::{Call, atom, authorization_rules};
@@ -15,8 +16,6 @@ const FILTER_COUNTS_VERSION: &str = "2024-05";
 /// The annotations with the scheme in which each target was given. Stored: see `tests/stored/`.
 const FORWARD_SCHEME: &str = "servicebus.forward-scheme";
 const DEAD_LETTER_SCHEME: &str = "servicebus.dead-letter-scheme";
-/// Older gateways would change a target and leave its scheme.
-const SCHEMES_LEVEL: u32 = 10;
 /// The first is for a target that was given as a name.
 const SCHEMES: [&str; 5] = ["sb", "https", "http", "amqps", "amqp"];
 
@@ -60,8 +59,8 @@ pub(crate) fn read_definition(body: &[u8], path: &EntityPath, is_update: bool) -
 }
 
 /// Leaves out the annotations that the cluster's feature level does not have.
-pub(super) async fn fit_to_level(call: &Call, definition: &mut Definition) {
-    if !call.scope.state.level.is_at_least(SCHEMES_LEVEL).await {
+pub(super) fn fit_to_level(call: &Call, definition: &mut Definition) {
+    if !call.scope.state.features.has(Feature::TargetSchemes) {
         definition.annotations.remove(FORWARD_SCHEME);
         definition.annotations.remove(DEAD_LETTER_SCHEME);
     }

@@ -26,7 +26,7 @@ pub(super) async fn get(call: &Call, path: &EntityPath) -> Outcome {
 
 pub(super) async fn put(call: &Call, path: &EntityPath) -> Outcome {
     let mut definition = read_definition(call.request.body(), path, call.is_update())?;
-    fit_to_level(call, &mut definition).await;
+    fit_to_level(call, &mut definition);
     let requested = definition.requested()?;
     authorize_target(call, "ServiceBusSupplementaryAuthorization", requested.forward_to).await?;
     authorize_target(call, "ServiceBusDlqSupplementaryAuthorization", requested.forward_dead_letters_to)
@@ -94,7 +94,7 @@ pub(super) async fn read_allowed(
     };
     let is_observing = action == AccessAction::Observe;
     let managed =
-        if is_observing { managed.as_str() } else { entity::name_to_manage(scope, &managed, &name).await? };
+        if is_observing { managed.as_str() } else { entity::name_to_manage(scope, &managed, &name) };
     if !(scope.allows(action, managed) || is_observing && scope.allows(action, &name)) {
         let operation = if is_observing { "servicebus.GetEntity" } else { "servicebus.ChangeEntity" };
         scope.require(action, managed, operation)?;

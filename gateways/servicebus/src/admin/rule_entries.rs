@@ -31,7 +31,7 @@ pub(super) async fn put(call: &Call, path: &EntityPath, name: &str) -> Outcome {
     let subscription = read_allowed(call, path, AccessAction::Manage).await?;
     call.scope.require(
         AccessAction::Manage,
-        subscription.name_to_manage(&call.scope).await?,
+        subscription.name_to_manage(&call.scope),
         "servicebus.PutRule",
     )?;
     let description = atom::content_of(call.request.body())?;
@@ -54,7 +54,7 @@ pub(super) async fn delete(call: &Call, path: &EntityPath, name: &str) -> Outcom
     let subscription = read_allowed(call, path, AccessAction::Manage).await?;
     call.scope.require(
         AccessAction::Manage,
-        subscription.name_to_manage(&call.scope).await?,
+        subscription.name_to_manage(&call.scope),
         "servicebus.DeleteRule",
     )?;
     rules::remove(&call.scope, path, name).await?;

@@ -5,6 +5,7 @@
 
 use futures::future::BoxFuture;
 use phalanx_client::{AccessAction, Annotations, Error as ClientError};
+use phalanx_levels::Feature;
 
 use super::{
     Definition, EngineSettings, Entity, EntityKind, Properties, TargetRules, admit_action, authorization,
@@ -13,11 +14,6 @@ use super::{
 use crate::address::EntityPath;
 use crate::{Condition, Error, Scope, rules};
 
-/// The feature level from which all nodes know the settings of entities.
-const ENTITY_LEVEL: u32 = 9;
-/// The feature level from which the backlog of any subscription expires while nobody receives. Below it that
-/// needs `ttl_retroactive`, with which a new time to live also applies to earlier messages.
-const FIXED_EXPIRY_LEVEL: u32 = 10;
 /// A random id. The engine treats an identical creation as a success; with this id, only a retry is
 /// identical.
 pub(super) const WRITE_ID_ANNOTATION: &str = "servicebus.write-id";
@@ -53,7 +49,7 @@ pub(crate) async fn create(scope: &Scope, definition: &Definition) -> Result<Ent
 }
 
 pub(crate) async fn update(scope: &Scope, definition: &Definition) -> Result<Entity, Error> {
-    require_level(scope).await?;
+    require_level(scope)?;
     let path = &definition.path;
     let updated =
         until_unchanged(scope, path, &|entity| Box::pin(try_update(scope, definition, entity))).await;
@@ -72,13 +68,14 @@ pub(crate) async fn delete(scope: &Scope, entity: &Entity) -> Result<(), Error> 
     Ok(deleted?)
 }
 
-pub(crate) async fn require_level(scope: &Scope) -> Result<(), Error> {
-    if scope.state.level.has_reached(ENTITY_LEVEL).await? {
+pub(crate) fn require_level(scope: &Scope) -> Result<(), Error> {
+    if scope.state.features.has(Feature::ServiceBus) {
         return Ok(());
     }
     Err(Error::not_allowed(format!(
-        "Entities of Service Bus need feature level {ENTITY_LEVEL}: when all nodes run this version, run \
-         `phalanx cluster upgrade`."
+        "Entities of Service Bus need feature level {}: when all nodes run this version, run \
+         `phalanx cluster upgrade`.",
+        Feature::ServiceBus.level()
     )))
 }
 
@@ -133,12 +130,8 @@ async fn admit_creation(scope: &Scope, path: &EntityPath) -> Result<(String, Str
     if path.subscription.is_some() && scope.denies(AccessAction::Subscribe, &managed) {
         scope.require(AccessAction::Subscribe, &managed, "servicebus.CreateEntity")?;
     }
-    scope.require(
-        AccessAction::Manage,
-        name_to_manage(scope, &managed, &name).await?,
-        "servicebus.CreateEntity",
-    )?;
-    require_level(scope).await?;
+    scope.require(AccessAction::Manage, name_to_manage(scope, &managed, &name), "servicebus.CreateEntity")?;
+    require_level(scope)?;
     let topic = match (&path.subscription, known.map(|known| known.kind)) {
         (None, None) => String::new(),
         (Some(_), Some(EntityKind::Topic)) if find(scope, path).await?.is_none() => managed,
@@ -153,7 +146,7 @@ async fn admit_creation(scope: &Scope, path: &EntityPath) -> Result<(String, Str
 }
 
 async fn try_update(scope: &Scope, definition: &Definition, mut entity: Entity) -> Saved {
-    scope.require(AccessAction::Manage, entity.name_to_manage(scope).await?, "servicebus.UpdateEntity")?;
+    scope.require(AccessAction::Manage, entity.name_to_manage(scope), "servicebus.UpdateEntity")?;
     if entity.kind != definition.kind {
         return Err(Error::argument(format!("'{}' is a {}.", definition.path, entity.kind.noun())));
     }
@@ -189,12 +182,12 @@ async fn complete(
     settings: &mut EngineSettings,
     annotations: &mut Annotations,
 ) -> Result<(), Error> {
-    TargetRules::of(scope, properties).await?.write(settings);
+    TargetRules::of(scope, properties).write(settings);
     if let Some(receivers) = settings.of_receivers() {
         *receivers.forward_to = admit_target(scope, definition, properties.forward_to.as_deref()).await?;
     }
     if let EngineSettings::Subscription(subscription) = &mut *settings {
-        subscription.extra.ttl_retroactive = !scope.state.level.has_reached(FIXED_EXPIRY_LEVEL).await?;
+        subscription.extra.ttl_retroactive = !scope.state.features.has(Feature::Ends);
     }
     properties.store(definition.path.subscription.as_ref().unwrap_or(&definition.path.name), annotations);
     annotations.extend(definition.annotations.clone());
@@ -205,7 +198,7 @@ async fn complete(
             }
             subscription.filter.clone_from(filter);
         }
-        rules::set_options(scope, &mut subscription.base.filter, annotations, properties).await?;
+        rules::set_options(scope, &mut subscription.base.filter, annotations, properties);
     }
     match &definition.authorization_rules {
         Some(rules) => authorization::store(scope, name, rules.clone(), annotations).await,

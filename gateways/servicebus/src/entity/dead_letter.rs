@@ -36,7 +36,7 @@ pub(crate) async fn with_dead_letter_queue(scope: &Scope, entity: Arc<Entity>) -
     if !is_missing {
         return Ok(entity);
     }
-    require_level(scope).await?;
+    require_level(scope)?;
     let path = &entity.address.entity;
     until_unchanged(scope, path, &|mut source| {
         Box::pin(async move {
@@ -111,7 +111,7 @@ pub(super) async fn ensure(
     let name = format!("{source}{DEAD_LETTER_SUFFIX}");
     let admin = scope.own_client().admin();
     let mut settings = new_settings(properties, forward_to);
-    TargetRules::of(scope, properties).await?.write_for_dead_letters(&mut settings.extra);
+    TargetRules::of(scope, properties).write_for_dead_letters(&mut settings.extra);
     let annotations = Annotations::from([(SOURCE_ANNOTATION.to_owned(), path.to_string().into())]);
     for _ in 0..DELETION_LOOKS_MAX {
         match admin.extended().create_queue(&name, beside, settings.clone(), annotations.clone()).await {
@@ -155,7 +155,7 @@ pub(super) async fn align(
     settings.lease = Some(properties.lock_duration);
     settings.bytes_max = settings.bytes_max.max(Some(properties.max_size_mib * MIB));
     settings.extra.forward_to = forward_to;
-    TargetRules::of(scope, properties).await?.write_for_dead_letters(&mut settings.extra);
+    TargetRules::of(scope, properties).write_for_dead_letters(&mut settings.extra);
     if settings != queue.settings() {
         let admin = scope.own_client().admin().only_uid(queue.uid);
         admin.extended().update_queue(&queue.name, settings, None, None).await?;

@@ -1,19 +1,18 @@
 //! What a missing target and the `Status` of an entity mean for the messages that the engine moves.
 
 use phalanx_client::ExtraQueueSettings;
+use phalanx_levels::Feature;
 
 use super::{EngineSettings, Properties, Status};
-use crate::{Error, Scope};
-
-pub(super) const NAMED_TARGETS_LEVEL: u32 = 10;
+use crate::Scope;
 
 /// The status of an entity; `None` in a cluster that does not know the settings for it yet.
 #[derive(Clone, Copy)]
 pub(crate) struct TargetRules(Option<Status>);
 
 impl TargetRules {
-    pub(crate) async fn of(scope: &Scope, properties: &Properties) -> Result<Self, Error> {
-        Ok(Self(scope.state.level.has_reached(NAMED_TARGETS_LEVEL).await?.then_some(properties.status)))
+    pub(crate) fn of(scope: &Scope, properties: &Properties) -> Self {
+        Self(scope.state.features.has(Feature::NamedTargets).then_some(properties.status))
     }
 
     pub(super) fn write(self, settings: &mut EngineSettings) {

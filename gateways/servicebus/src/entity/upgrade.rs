@@ -2,8 +2,8 @@
 
 use phalanx_client::{Client, Error};
 use phalanx_gateway::upgrade::{LevelStep, UpgradeNote};
+use phalanx_levels::Feature;
 
-use super::targets::NAMED_TARGETS_LEVEL;
 use super::{EngineSettings, Entity};
 use crate::rules;
 
@@ -11,7 +11,7 @@ const UNTIL: &str = "the entity is updated";
 
 pub(crate) async fn preview_upgrade(client: Client, step: LevelStep) -> Result<Vec<UpgradeNote>, Error> {
     let mut notes = Vec::new();
-    if step.to < NAMED_TARGETS_LEVEL {
+    if !Feature::NamedTargets.is_in(step.to) {
         return Ok(notes);
     }
     let admin = client.admin();
@@ -51,7 +51,7 @@ fn notes_of(entity: Option<Entity>, step: LevelStep) -> Vec<UpgradeNote> {
     {
         notes.push(UpgradeNote::dormant(&object, "DeadLetteringOnFilterEvaluationExceptions", UNTIL));
     }
-    if forwards && step.reaches(NAMED_TARGETS_LEVEL) {
+    if forwards && step.reaches(Feature::NamedTargets) {
         let text = "while its ForwardTo is deleted or full, its messages become dead letters and do not wait";
         notes.push(UpgradeNote::change(&object, text));
     }

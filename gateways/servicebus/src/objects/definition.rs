@@ -31,7 +31,7 @@ pub(super) async fn add_spec(
     if let Some(name) = &mut target {
         *name = native_name(scope, name).await?;
     }
-    let target_rules = TargetRules::of(scope, &entity.properties).await?;
+    let target_rules = TargetRules::of(scope, &entity.properties);
     entry.implied = entity.implied_settings(&definition.properties(tier, None)?, target, target_rules);
     for property in PROPERTIES.iter().filter(|one| MAIN_PROPERTIES.contains(&one.name)) {
         if property.kinds.contains(&entity.kind) && !entry.spec.contains_key(property.name) {
@@ -65,7 +65,7 @@ pub(super) async fn plan<'a>(
     let path = definition.path.clone();
     let managed = native_name(&scope, &path.name).await?;
     viewer.require(AccessAction::Manage, &Box::pin(entity::name_to_manage_at(&scope, &path)).await?)?;
-    entity::require_level(&scope).await?;
+    entity::require_level(&scope)?;
     let existing = entity::find(&scope, &path).await?;
     if let Some(other) = existing.as_ref().filter(|existing| existing.kind != kind) {
         return Err(ObjectError::Conflict(format!("a {} has this name", other.kind.noun())));

@@ -158,7 +158,7 @@ impl Catalog for EntityCatalog {
             let scope = scope_of(&self.0, viewer);
             let entity =
                 find(&scope, &object.id.name).await?.ok_or_else(|| ObjectError::not_found(&object.id))?;
-            viewer.require(AccessAction::Manage, entity.name_to_manage(&scope).await?)?;
+            viewer.require(AccessAction::Manage, entity.name_to_manage(&scope))?;
             if is_preview { Ok(()) } else { Ok(entity::delete(&scope, &entity).await?) }
         })
     }

@@ -21,9 +21,7 @@ use crate::message::DeliveryForm;
 use crate::{Condition, Error, Scope, objects};
 use encoder::LinkEncoder;
 use outcomes::LinkOutcomes;
-
-/// Older gateways would take the lock token in a tag for text as a lost lock.
-const TEXT_TAG_LEVEL: u32 = 10;
+use phalanx_levels::Feature;
 
 /// Serves a link that asks for no session.
 pub(crate) async fn serve(scope: &Scope, address: &Address, link: &mut Link) -> Result<(), Error> {
@@ -114,7 +112,7 @@ async fn encoder_for<'a>(
     owner: LockOwner,
 ) -> Result<LinkEncoder<'a>, Error> {
     let has_text_tags = scope.connection.is_legacy_java_sdk.load(Ordering::Relaxed)
-        && scope.state.level.is_at_least(TEXT_TAG_LEVEL).await;
+        && scope.state.features.has(Feature::TextTags);
     Ok(LinkEncoder {
         scope,
         entity: Arc::clone(entity),

@@ -45,7 +45,7 @@ pub(crate) async fn remove(scope: &Scope, path: &EntityPath, name: &str) -> Resu
 
 impl RuleChange<'_> {
     pub(super) async fn commit(self, scope: &Scope, path: &EntityPath) -> Result<(), Error> {
-        entity::require_level(scope).await?;
+        entity::require_level(scope)?;
         let busy =
             || Error::new(Condition::ServerBusy, format!("Too many rules of '{path}' change at once."));
         let deadline = Instant::now() + CONTENTION_TIME_MAX;
@@ -84,8 +84,7 @@ impl RuleChange<'_> {
         }
         let mut settings = stored::settings_of(&entity)?.clone();
         settings.base.filter = stored::store(&rules, &mut entity.annotations)?;
-        stored::set_options(scope, &mut settings.base.filter, &entity.annotations, &entity.properties)
-            .await?;
+        stored::set_options(scope, &mut settings.base.filter, &entity.annotations, &entity.properties);
         entity.settings = EngineSettings::Subscription(settings);
         Ok(entity::save(scope, entity).await?.is_some())
     }

@@ -83,7 +83,7 @@ async fn commit(
     if !adds_action && entity.is_of_service_bus() && scope.allows(AccessAction::Receive, &entity.name) {
         scope.require(AccessAction::Receive, &entity.name, operation)?;
     } else {
-        scope.require(AccessAction::Manage, entity.name_to_manage(scope).await?, operation)?;
+        scope.require(AccessAction::Manage, entity.name_to_manage(scope), operation)?;
     }
     if adds_action {
         crate::entity::admit_action(scope, entity.managed_name())?;

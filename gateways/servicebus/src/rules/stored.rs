@@ -6,7 +6,8 @@ use std::io::{self, Read as _};
 use flate2::bufread::{GzDecoder, GzEncoder};
 use flate2::{Compression, Crc};
 use phalanx_client::{Annotations, Extended, SubscriptionSettings};
-use phalanx_gateway_amqp10_kit::sql::{OPTIONS_LEVEL, USE_DOUBLES};
+use phalanx_gateway_amqp10_kit::sql::USE_DOUBLES;
+use phalanx_levels::Feature;
 use serde::{Deserialize, Serialize};
 
 use super::{DEFAULT_NAME, Rule, RuleFilter, epoch_ms};
@@ -116,16 +117,16 @@ pub(crate) fn store(rules: &[Rule], annotations: &mut Annotations) -> Result<Str
 }
 
 /// Gives a filter the options that its SQL needs. Call it after each change of rules or properties.
-pub(crate) async fn set_options(
+pub(crate) fn set_options(
     scope: &Scope,
     filter: &mut String,
     annotations: &Annotations,
     properties: &Properties,
-) -> Result<(), Error> {
+) {
     let rules = load(filter, annotations, 0);
     let is_native = matches!(&rules[..], [Rule { filter: RuleFilter::Native(_), .. }]);
-    if filter.is_empty() || is_native || !scope.state.level.has_reached(OPTIONS_LEVEL).await? {
-        return Ok(());
+    if filter.is_empty() || is_native || !scope.state.features.has(Feature::FilterOptions) {
+        return;
     }
     let has_sql = can_fail(&rules);
     *filter = without_options(filter).to_owned();
@@ -135,7 +136,6 @@ pub(crate) async fn set_options(
     if has_sql {
         filter.insert_str(0, USE_DOUBLES);
     }
-    Ok(())
 }
 
 /// Whether a rule can fail, and the filter would then make no dead letter.

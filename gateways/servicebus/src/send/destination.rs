@@ -4,8 +4,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use phalanx_amqp10_wire::{Body, Message as AmqpMessage};
-use phalanx_client::limits::{LARGE_HEADERS_LEVEL, SEND_MESSAGES_MAX};
+use phalanx_client::limits::SEND_MESSAGES_MAX;
 use phalanx_client::{AccessAction, Message};
+use phalanx_levels::Feature;
 
 use crate::address::Address;
 use crate::entity::{self, Entity, EntityKind};
@@ -13,8 +14,6 @@ use crate::{Condition, Error, Scope, message};
 
 /// The message format in which each `data` section is a whole message.
 const BATCH_FORMAT: u32 = 0x8001_3700;
-/// Older gateways would show receivers the header of a message that enters when it is due.
-const ENQUEUE_DUE_LEVEL: u32 = 10;
 
 pub(crate) struct Destination {
     pub(crate) entity: Arc<Entity>,
@@ -25,15 +24,15 @@ pub(crate) struct Destination {
 impl Destination {
     pub(crate) async fn of(scope: &Scope, address: &Address) -> Result<Self, Error> {
         let entity = entity::authorized(scope, address, AccessAction::Send, "servicebus.Send").await?;
-        Self::new(scope, entity).await
+        Self::new(scope, entity)
     }
 
     /// Leaves the access rules to the send itself.
     pub(crate) async fn resolve(scope: &Scope, address: &Address) -> Result<Self, Error> {
-        Self::new(scope, entity::resolve(scope, address).await?).await
+        Self::new(scope, entity::resolve(scope, address).await?)
     }
 
-    async fn new(scope: &Scope, entity: Arc<Entity>) -> Result<Self, Error> {
+    fn new(scope: &Scope, entity: Arc<Entity>) -> Result<Self, Error> {
         let name = &entity.address;
         if !matches!(entity.kind, EntityKind::Queue | EntityKind::Topic) {
             let kind = entity.kind.noun();
@@ -45,8 +44,8 @@ impl Destination {
         }
         Ok(Self {
             entity,
-            enqueues_when_due: scope.state.level.is_at_least(ENQUEUE_DUE_LEVEL).await,
-            takes_many_headers: scope.state.level.is_at_least(LARGE_HEADERS_LEVEL).await,
+            enqueues_when_due: scope.state.features.has(Feature::EnqueueDue),
+            takes_many_headers: scope.state.features.has(Feature::MessageLimits),
         })
     }
 

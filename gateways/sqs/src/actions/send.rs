@@ -6,6 +6,7 @@ use std::time::Duration;
 use phalanx_client::{Message, SendReceipt, Sent};
 use phalanx_gateway::message_ids::MessageIds;
 use phalanx_gateway::publish::SendRequest;
+use phalanx_levels::Feature;
 use serde_json::{Value, json};
 
 use super::batch::{failed, read_entries};
@@ -42,7 +43,7 @@ pub(super) async fn send(call: &Call, mut input: Input) -> Result<Answer, ApiErr
     let mut new = NewMessage::read(call, &queue, input)?;
     let ids = call.state.message_ids.ids(queue.info.queue.uid).await?;
     let mut messages = vec![std::mem::take(&mut new.message)];
-    add_aliases(call, &mut messages).await;
+    add_aliases(call, &mut messages);
     sender::write(call, &mut messages).await?;
     let request = call.send_request("SendMessage", &address);
     let SendReceipt { sent, queue_uid, .. } = call.state.publisher.send(request, messages).await?;
@@ -87,7 +88,7 @@ pub(super) async fn send_batch(call: &Call, mut input: Input) -> Result<Answer, 
     let mut messages: Vec<Message> =
         accepted.iter_mut().map(|(_, new)| std::mem::take(&mut new.message)).collect();
     let ids = call.state.message_ids.ids(queue.info.queue.uid).await?;
-    add_aliases(call, &mut messages).await;
+    add_aliases(call, &mut messages);
     sender::write(call, &mut messages).await?;
     let request = SendRequest { may_span_parts: true, ..call.send_request("SendMessageBatch", &address) };
     // A refusal is about the queue or the caller, so the call fails: many programs never read `Failed`.
@@ -218,9 +219,9 @@ pub(crate) fn deduplication(
 
 /// Applies [`dedup::add_alias`] to the messages. Either all messages of a call have deduplication ids, or
 /// none has.
-pub(crate) async fn add_aliases(call: &Call, messages: &mut [Message]) {
+pub(crate) fn add_aliases(call: &Call, messages: &mut [Message]) {
     let has_ids = messages.first().is_some_and(|message| !message.deduplication_id.is_empty());
-    if has_ids && call.state.level.is_at_least(dedup::OPTIONS_LEVEL).await {
+    if has_ids && call.state.features.has(Feature::DedupOptions) {
         messages.iter_mut().for_each(dedup::add_alias);
     }
 }

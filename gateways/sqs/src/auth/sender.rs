@@ -9,6 +9,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
 use phalanx_client::{Client, Message, ReceivedMessage, unix_ms};
 use phalanx_gateway::secret::{KEY_AGE_MAX, KeyCache, SecretError, SecretRecord, key_cache};
+use phalanx_levels::Feature;
 use ring::digest::{SHA256, digest};
 use ring::hmac;
 use serde::{Deserialize, Serialize};
@@ -18,8 +19,6 @@ use crate::gateway::State;
 use crate::message::headers;
 use crate::wire::errors::ApiError;
 
-/// Older gateways write no proofs.
-const PROOF_LEVEL: u32 = 9;
 const RECORD: SecretRecord = SecretRecord::new("~gateway.secret.sqs.key", "senders");
 const SECRET_BYTES: usize = 32;
 
@@ -90,7 +89,7 @@ pub(crate) fn read<'a>(
 
 /// The key of the cluster; `None` while nobody proves a name, or older gateways may run.
 pub(crate) async fn key(state: &State) -> Result<Option<Arc<SenderKey>>, ApiError> {
-    if !state.callers.directory().is_proof_required() || !state.level.is_at_least(PROOF_LEVEL).await {
+    if !state.callers.directory().is_proof_required() || !state.features.has(Feature::SenderProofs) {
         return Ok(None);
     }
     Ok(Some(state.sender_key.0.get(&(), || find_or_create(state.callers.own())).await?))

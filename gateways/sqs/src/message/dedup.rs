@@ -6,8 +6,6 @@ use phalanx_client::headers::deduplication::ALIAS;
 use super::headers::DEDUPLICATION_ID;
 use crate::auth::sigv4::sha256_hex;
 
-/// The feature level from which nodes read the headers `phalanx-dedup-*`, and all gateways hide them.
-pub(crate) const OPTIONS_LEVEL: u32 = 10;
 const ALIAS_DIGITS: usize = 32;
 
 /// `by_group` is the message group if ids count in their group only.

@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use phalanx_client::{AccessAction, Annotations, Client, Error};
 use phalanx_gateway::{LookupCache, Retention};
+use phalanx_levels::Feature;
 
 use self::naming::{qualified, region_in, set_target, shown, target_of};
 use crate::call::{Call, QueueAddress};
@@ -24,8 +25,6 @@ use crate::sns::topic::naming::stored_name;
 
 /// The region that has created a queue or topic.
 pub(crate) const ANNOTATION: &str = "sqs.region";
-/// The feature level from which all gateways tell regions apart.
-const REGIONS_LEVEL: u32 = 10;
 /// Names whose location is cached.
 const NAMES_MAX: usize = 20_000;
 /// Longest wait for a refresh. An expired location is then used, so that messages flow while the catalog has
@@ -174,16 +173,11 @@ impl<'a> RegionalName<'a> {
             warn_if_unrecorded(&scoped_stored, Box::pin(records::pin(&client, &scoped_stored, region)).await);
             return Ok(own(scoped, has_scoped));
         }
-        let level = &self.call.state.level;
-        if shared.exists && self.may(AccessAction::Observe, &stored) && level.is_at_least(REGIONS_LEVEL).await
-        {
+        let features = &self.call.state.features;
+        if shared.exists && self.may(AccessAction::Observe, &stored) && features.has(Feature::Regions) {
             warn_if_unrecorded(&stored, Box::pin(note_shared_use(&client, &stored, region)).await);
         }
-        Ok(if is_shared || !level.has_reached(REGIONS_LEVEL).await? {
-            shared
-        } else {
-            own(plain.clone(), false)
-        })
+        Ok(if is_shared || !features.has(Feature::Regions) { shared } else { own(plain.clone(), false) })
     }
 
     /// Reads in the gateway's name, because all callers share the cache. `None`: nothing has this name.

@@ -37,8 +37,6 @@ use subscription::store::Store;
 
 /// Begins the annotation of an attribute of a topic or binding.
 const ANNOTATION: &str = "sns.attribute.";
-/// The feature level from which all gateways have relays.
-const RELAY_LEVEL: u32 = 9;
 
 define_actions! {
     "CreateTopic" => topic::create,

@@ -3,17 +3,18 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use phalanx_client::limits::{HEADERS_BYTES_MAX, LARGE_HEADERS_BYTES_MAX, LARGE_HEADERS_LEVEL};
+use phalanx_client::limits::{HEADERS_BYTES_MAX, LARGE_HEADERS_BYTES_MAX};
 use phalanx_client::{Id, Message, SendReceipt};
 use phalanx_gateway::message_ids::uuid;
 use phalanx_gateway::publish::SendRequest;
+use phalanx_levels::Feature;
 use serde_json::{Value, json};
 
 use super::errors::{invalid, topic_error};
 use super::subscription::{Protocol, store::Store};
 use super::topic::cache::KnownTopic;
 use super::topic::namesake;
-use super::{RELAY_LEVEL, TopicAddress, bindings, message_attributes, topic_address};
+use super::{TopicAddress, bindings, message_attributes, topic_address};
 use crate::actions::{add_aliases, check_group_id, deduplication, read_published_entries};
 use crate::auth::sender;
 use crate::call::{Answer, Call, QueueAddress, YOUNG_SEQUENCE_MAX, hashed_id};
@@ -25,7 +26,7 @@ use crate::wire::{ApiError, Input, json};
 
 /// Subject of a message, characters.
 const SUBJECT_CHARS_MAX: usize = 100;
-/// Headers of a published message below [`LARGE_HEADERS_LEVEL`], bytes. The rest is for the relay.
+/// Headers of a published message below [`Feature::MessageLimits`], bytes. The rest is for the relay.
 const PUBLISHED_HEADERS_BYTES_MAX: usize = HEADERS_BYTES_MAX - 2 * 1024;
 
 pub(super) async fn publish(call: &Call, mut input: Input) -> Result<Answer, ApiError> {
@@ -128,7 +129,7 @@ impl<'a> Publisher<'a> {
         }
         self.set_order(&mut message, &text, &mut input).await?;
         let used = header_bytes(&message);
-        if self.exceeds_older_limit(used).await? {
+        if self.exceeds_older_limit(used) {
             let text = format!("MessageAttributes take {used} bytes, at most {PUBLISHED_HEADERS_BYTES_MAX}");
             return Err(invalid(&text));
         }
@@ -180,12 +181,12 @@ impl<'a> Publisher<'a> {
         message: &mut Message,
         texts: &BTreeMap<Protocol, String>,
     ) -> Result<(), ApiError> {
-        if texts.is_empty() || !self.call.state.level.has_reached(RELAY_LEVEL).await? {
+        if texts.is_empty() || !self.call.state.features.has(Feature::SnsRelays) {
             return Ok(());
         }
         let header = json!(texts).to_string();
         let used = header_bytes(message);
-        let is_limited = self.exceeds_older_limit(used + header.len()).await?;
+        let is_limited = self.exceeds_older_limit(used + header.len());
         let bytes_max = if is_limited { PUBLISHED_HEADERS_BYTES_MAX } else { LARGE_HEADERS_BYTES_MAX };
         let room = bytes_max.saturating_sub(used);
         if header.len() <= room {
@@ -203,9 +204,8 @@ impl<'a> Publisher<'a> {
         Ok(())
     }
 
-    async fn exceeds_older_limit(&self, bytes: usize) -> Result<bool, ApiError> {
-        let level = &self.call.state.level;
-        Ok(bytes > PUBLISHED_HEADERS_BYTES_MAX && !level.has_reached(LARGE_HEADERS_LEVEL).await?)
+    fn exceeds_older_limit(&self, bytes: usize) -> bool {
+        bytes > PUBLISHED_HEADERS_BYTES_MAX && !self.call.state.features.has(Feature::MessageLimits)
     }
 
     /// Returns what the publisher is told of each message.
@@ -218,7 +218,7 @@ impl<'a> Publisher<'a> {
             let types = &self.known.binding_types;
             Box::pin(bindings::add_verdicts(self.call, &self.topic, types, &mut messages)).await?;
         }
-        add_aliases(self.call, &mut messages).await;
+        add_aliases(self.call, &mut messages);
         sender::write(self.call, &mut messages).await?;
         let id_of = |message| headers::text(message, headers::TOPIC_MESSAGE_ID).map(str::to_owned);
         let ids: Vec<Option<String>> = messages.iter().map(id_of).collect();

@@ -13,8 +13,8 @@ use phalanx_gateway::objects::{
     Section, Severity, Spec, Stored, Value,
 };
 use phalanx_gateway::{
-    AccessKey, Answer, Caller, Callers, Connections, Directory, Gateway, GatewayContext, ListenerSpec,
-    ObjectServer, ObjectSource, OpenDirectory, Protocol, Resource,
+    AccessKey, Answer, Caller, Callers, Connections, Directory, Features, Gateway, GatewayContext,
+    ListenerSpec, ObjectServer, ObjectSource, OpenDirectory, Protocol, Resource,
 };
 use phalanx_gateway_testkit::{GatewayHandle, start_node};
 
@@ -124,7 +124,8 @@ async fn a_connection_of_any_gateway_is_closed_but_never_past_the_audit_log() {
     let (_node, native) = start_node().await;
     let mut open = Vec::new();
     for node in [1, 2] {
-        let connections = Connections::new("line", node, Callers::new(native.clone(), OpenDirectory));
+        let connections =
+            Connections::new("line", node, Callers::new(native.clone(), OpenDirectory, Features::newest()));
         open.push(connections.open(None, "default", &Caller::default()));
         gateway(&native, connections).objects().await;
     }
@@ -151,7 +152,7 @@ async fn a_connection_of_any_gateway_is_closed_but_never_past_the_audit_log() {
 #[tokio::test(start_paused = true)]
 async fn a_viewer_sees_of_a_connection_only_what_it_may_observe_and_cannot_close_it() {
     let (_node, native) = start_node().await;
-    let connections = Connections::new("line", 1, Callers::new(native, OwnQueueOnly));
+    let connections = Connections::new("line", 1, Callers::new(native, OwnQueueOnly, Features::newest()));
     let [root, orders, stranger] = ["root", "orders", "stranger"].map(|name| Caller::proven(name, None));
     let connection = connections.open(None, "default", &root);
     let id = connection.id();
@@ -174,7 +175,11 @@ async fn metrics_name_a_bounded_number_of_objects_and_only_while_they_are_scrape
     let (_node, native) = start_node().await;
     let gateway = gateway(&native, Queues);
     let server = ObjectServer::new(&[(Protocol::of::<LineGateway>(), gateway.object_slot.clone())], false);
-    tokio::spawn(server.collect(&Callers::new(native, OpenDirectory), gateway.metrics.clone(), 2));
+    tokio::spawn(server.collect(
+        &Callers::new(native, OpenDirectory, Features::newest()),
+        gateway.metrics.clone(),
+        2,
+    ));
     tokio::time::sleep(Duration::from_secs(10)).await;
     assert_eq!(gateway.metrics.text(), "");
 

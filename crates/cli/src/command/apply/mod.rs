@@ -22,10 +22,11 @@ use crate::command::connect;
 use crate::command::export::check_complete;
 use crate::command::queue::confirm;
 use crate::files;
-use crate::resources::{ResourceFile, SECTIONS_LEVEL, level_of_keys};
+use crate::resources::{ResourceFile, level_of_keys};
 use crate::terminal::output::{self, Failure, Outcome, progress, show};
 use crate::usage::showing_warnings;
 use namespace_plan::NamespacePlan;
+use phalanx_levels::Feature;
 
 const DECLARES_NOTHING: &str =
     "it declares no queue and no topic, nor anything else, so --prune would delete all";
@@ -82,7 +83,7 @@ pub fn read(path: &Path, common: &CommonArgs) -> Result<ResourceFile, Failure> {
     let mut level = document::read::<serde_json::Value>(&text).map_or(1, |keys| level_of_keys(&keys));
     if document::Format::of(&text) == Some(document::Format::Yaml) {
         // No earlier release could read YAML.
-        level = level.max(SECTIONS_LEVEL);
+        level = level.max(Feature::FileSections.level());
     }
     file.is_level_inferred = file.known_level.is_none();
     file.known_level = file.known_level.max(Some(level));

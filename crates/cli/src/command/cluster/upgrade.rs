@@ -7,6 +7,7 @@ use phalanx_client::{Client, Error, NodeReport, Upgrade};
 use phalanx_formats::escape::escape_line;
 use phalanx_gateway::upgrade::LevelStep;
 use phalanx_host::PROTOCOLS;
+use phalanx_levels::Feature;
 use phalanx_operator::cluster::ClusterView;
 use serde::Serialize;
 
@@ -19,25 +20,62 @@ use crate::terminal::output::{Failure, Outcome, is_attended, note, show};
 
 /// Longest time for reading the objects of all namespaces.
 const PREVIEW_WAIT_MAX: Duration = Duration::from_secs(120);
-/// From this level on, access rules cover more objects and callers.
-const OBJECT_RULES_LEVEL: u32 = 10;
 /// What a level changes for programs that use none of its features.
-const GENERAL_CHANGES: &[(u32, &str)] = &[
-    (3, "a delivery counts as an attempt only if it is known to have begun"),
-    (9, "replicas and leaders are spread automatically, so an uneven cluster begins to copy"),
-    (9, "RabbitMQ: length limits count only ready messages, and quorum queues mix their priorities"),
-    (10, "remembered ids and group states are bounded by their queue's size and the nodes' memory"),
-    (10, "a subscription's backlog keeps its time to live, and also expires without consumers"),
-    (10, "access rules also cover what clients call by their names, and denials bind administrators"),
-    (10, "SQS, Service Bus, IBM MQ: messages for a deleted target move on to a new one of its name"),
-    (10, "Kafka: read_uncommitted also gets open and aborted records; reading settings needs a permission"),
-    (10, "RabbitMQ: `released` counts as a delivery; a deduplication id counts while its message waits"),
-    (10, "SQS: FIFO queues count every receive; new queues and topics exist only in their region"),
-    (10, "Pub/Sub: retries without a policy come at once; no subscription expires before its retention"),
-    (10, "Service Bus, JMS: rules and selectors calculate with doubles; newly deferred messages can expire"),
-    (10, "JMS: a durable subscriber that returns as another user needs a rule for its subscription"),
-    (11, "a deleted queue first delivers the messages that are on their way out; targets forget it then"),
-    (11, "producers, consumers, states and schedules count against the memory; idle producers give way"),
+const GENERAL_CHANGES: &[(Feature, &str)] = &[
+    (Feature::Suspects, "a delivery counts as an attempt only if it is known to have begun"),
+    (
+        Feature::AutoBalance,
+        "replicas and leaders are spread automatically, so an uneven cluster begins to copy",
+    ),
+    (
+        Feature::DeliverySettings,
+        "RabbitMQ: length limits count only ready messages, and quorum queues mix their priorities",
+    ),
+    (
+        Feature::IdMemory,
+        "remembered ids and group states are bounded by their queue's size and the nodes' memory",
+    ),
+    (Feature::Ends, "a subscription's backlog keeps its time to live, and also expires without consumers"),
+    (
+        Feature::ObjectRules,
+        "access rules also cover what clients call by their names, and denials bind administrators",
+    ),
+    (
+        Feature::NamedTargets,
+        "SQS, Service Bus, IBM MQ: messages for a deleted target move on to a new one of its name",
+    ),
+    (
+        Feature::Markers,
+        "Kafka: read_uncommitted also gets open and aborted records; reading settings needs a permission",
+    ),
+    (
+        Feature::DedupOptions,
+        "RabbitMQ: `released` counts as a delivery; a deduplication id counts while its message waits",
+    ),
+    (
+        Feature::Regions,
+        "SQS: FIFO queues count every receive; new queues and topics exist only in their region",
+    ),
+    (
+        Feature::Ends,
+        "Pub/Sub: retries without a policy come at once; no subscription expires before its retention",
+    ),
+    (
+        Feature::FilterOptions,
+        "Service Bus, JMS: rules and selectors calculate with doubles; newly deferred messages can expire",
+    ),
+    (
+        Feature::AnyCreator,
+        "JMS: a durable subscriber that returns as another user needs a rule for its subscription",
+    ),
+    (
+        Feature::FinishedTransfers,
+        "a deleted queue first delivers the messages that are on their way out; targets forget it then",
+    ),
+    (
+        Feature::Forgetting,
+        "producers, consumers, states and schedules count against the memory; idle producers give way",
+    ),
 ];
 
 /// In a dry run, `feature_level` is the level that the cluster would get.
@@ -108,7 +146,7 @@ impl UpgradeJson {
         let step = LevelStep { from, to };
         let newest_level = reports.values().map(newest_level_of).fold(to, u32::max);
         let older = reports.values().filter(|report| newest_level_of(report) < newest_level);
-        let changes = GENERAL_CHANGES.iter().filter(|(level, _)| step.reaches(*level));
+        let changes = GENERAL_CHANGES.iter().filter(|(feature, _)| step.reaches(*feature));
         let mut json = Self {
             feature_level: to,
             newest_level,
@@ -118,7 +156,7 @@ impl UpgradeJson {
             changes: changes.map(|(_, text)| *text).collect(),
             ..Self::default()
         };
-        if from < to && GENERAL_CHANGES.iter().all(|(level, _)| *level < to) {
+        if from < to && GENERAL_CHANGES.iter().all(|(feature, _)| feature.level() < to) {
             json.gaps.push(format!("this program does not know level {to}: use the nodes' version"));
         }
         if dry_run || from < to {
@@ -150,7 +188,7 @@ impl UpgradeJson {
     }
 
     async fn add_objects(&mut self, client: &Client, step: LevelStep) {
-        if step.reaches(OBJECT_RULES_LEVEL) {
+        if step.reaches(Feature::ObjectRules) {
             self.add_rules(client).await;
         }
         let namespaces = client.admin().list_namespaces().await.unwrap_or_else(|error| {

@@ -17,7 +17,7 @@ use bytes::Bytes;
 use http::{HeaderValue, Request, Response, StatusCode, header};
 use maud::{Markup, html};
 use parking_lot::Mutex;
-use phalanx_gateway::{Callers, Credentials, FeatureLevel, LogLimit, LoginError};
+use phalanx_gateway::{Callers, Credentials, Features, LogLimit, LoginError};
 use phalanx_oidc::login::{FlowError, LoginClient, LoginTokens, PendingLogin};
 use tokio::time::timeout;
 
@@ -30,6 +30,7 @@ use super::viewer::Viewer;
 use crate::ConsoleState;
 use crate::html::frame;
 use crate::html::widgets::{Tone, banner};
+use phalanx_levels::Feature;
 use session::SignOnSession;
 use store::{SignOnKey, SignOnStore, SignOnStoreError, StoredSignOn};
 
@@ -43,8 +44,6 @@ const PENDING_LIFE_S: u64 = 30 * 60;
 const NEXT_BYTES_MAX: usize = 2_000;
 /// Cookies of one request that are looked up.
 const COOKIES_MAX: usize = 4;
-/// Below this feature level, older nodes may return, which would never delete the record of a session.
-const SHARED_LEVEL: u32 = 10;
 /// How long a sign-out waits for the issuer.
 const SIGN_OUT_DEADLINE: Duration = Duration::from_secs(5);
 
@@ -59,7 +58,7 @@ pub struct SingleSignOn {
 
 /// The sessions that this node has seen.
 pub struct SignOnSessions {
-    level: FeatureLevel,
+    features: Features,
     services: Arc<SignOnServices>,
     console_url: String,
     cookie_name: String,
@@ -92,7 +91,7 @@ impl SignOnSessions {
     pub fn new(SingleSignOn { client, console_url, cookie_name }: SingleSignOn, callers: Callers) -> Self {
         let store = SignOnStore(callers.own().records());
         Self {
-            level: FeatureLevel::new(callers.own()),
+            features: callers.features().clone(),
             services: Arc::new(SignOnServices { client, callers, store }),
             console_url,
             pending_cookie_name: format!("{cookie_name}-pending"),
@@ -220,7 +219,7 @@ impl SignOnSessions {
         let store = &self.services.store;
         let stored = StoredSignOn { owner: owner.to_owned(), tokens, generation: 0, claimed_until_ms: 0 };
         let (cookie, key) = SignOnKey::generate(owner);
-        let is_shared = self.level.is_at_least(SHARED_LEVEL).await
+        let is_shared = self.features.has(Feature::SharedSignOns)
             && store.make_room(&key).await.is_ok()
             && store.put(&key, &stored, 0).await.is_ok();
         // The record may have been written all the same. No cookie must lead to it.

@@ -39,7 +39,7 @@ impl AccessImport {
             Some(known) => known,
             None => self.known.insert(self.users.list().await?),
         };
-        let hash = match self.users.read_hash(name, item).await {
+        let hash = match self.users.read_hash(name, item) {
             Err(error) if error.status != StatusCode::BAD_REQUEST => return Err(error),
             Ok(None) => Ok(None),
             // An import that is repeated must not bring back a password that was changed since.

@@ -9,7 +9,7 @@ use futures::{StreamExt as _, stream};
 use http::StatusCode;
 use parking_lot::Mutex;
 use phalanx_client::Client;
-use phalanx_gateway::{Caller, Callers, OpenDirectory};
+use phalanx_gateway::{Caller, Callers, Features, OpenDirectory};
 use serde::Serialize;
 
 use super::OPERATOR_POLICY;
@@ -105,8 +105,9 @@ async fn import_document(
 ) -> Result<ImportReport, String> {
     let admin = client.admin();
     let caller = Caller::default();
+    let features = Features::read_or_assume(&client).await.map_err(|error| error.to_string())?;
     // The cluster checks the rights of the client.
-    let topology = Topology::without_maintenance(Callers::new(client, OpenDirectory), Vec::new());
+    let topology = Topology::without_maintenance(Callers::new(client, OpenDirectory, features), Vec::new());
     let import = async {
         let document = Fields::parse(document)?;
         let original = document.text("original_vhost_name")?.map(str::to_owned);

@@ -15,7 +15,8 @@ use super::fields::Fields;
 use super::reply::{ApiError, Reply, Result};
 use super::users::{User, UserList, Users};
 use crate::topology::namespace_of;
-use crate::users::{NOTE_PREFIX, PERMISSIONS, USER_RECORDS_LEVEL, WrittenPermission};
+use crate::users::{NOTE_PREFIX, PERMISSIONS, WrittenPermission};
+use phalanx_levels::Feature;
 use translation::{parse, to_pattern};
 
 pub(super) async fn answer(call: &Call<'_>, path: &[&str]) -> Result<Reply> {
@@ -68,12 +69,13 @@ pub(super) async fn replace(
     access.rules.retain(|rule| !allows_in(rule, host));
     if let Some(written) = written {
         access.rules.extend(plain_rules(&written, host));
-        if users.records.are_kept().await? {
+        if users.records.are_kept() {
             let notes = written.to_notes().into_iter().map(AccessNames::Exactly);
             access.rules.extend(notes.map(|note| rule(host, AccessAction::Observe, note)));
         } else if let Some(text) = written.0.iter().find(|text| parse(text).is_none()) {
             return Err(ApiError::bad_request(format!(
-                "'{text}' is no list of names and prefixes: it needs feature level {USER_RECORDS_LEVEL}"
+                "'{text}' is no list of names and prefixes: it needs feature level {}",
+                Feature::UserRecords.level()
             )));
         }
     }

@@ -27,13 +27,13 @@ pub(super) async fn send_all(
 ) -> SendReport {
     let checked: Vec<Outgoing> =
         copies.extract_if(.., |copy| may_become_letter(host, transit, copy)).collect();
-    let mut report = send_copies(transit, &host.level, delivery, &copies).await;
+    let mut report = send_copies(transit, &host.features, delivery, &copies).await;
     for copy in checked {
         if delivery.is_lost() {
             report.errors.push(Error::LeaseOver { token: delivery.token() });
             break;
         }
-        match Box::pin(send_or_dead_letter(host, &copy)).await {
+        match Box::pin(send_or_dead_letter(host, transit, &copy)).await {
             Ok(()) => report.served.push(copy.queue),
             Err(error) => report.errors.push(error),
         }
@@ -41,17 +41,23 @@ pub(super) async fn send_all(
     report
 }
 
-async fn send_or_dead_letter(host: &Arc<VirtualHost>, copy: &Outgoing) -> Result<(), Error> {
+async fn send_or_dead_letter(
+    host: &Arc<VirtualHost>,
+    transit: Source<'_>,
+    copy: &Outgoing,
+) -> Result<(), Error> {
     // The reply to a plain send would not tell a duplicate from a retry of this copy.
     let message = copy.message.clone().header(ROLL_BACK, "");
     match host.client.transaction().send(&copy.queue, [message]).commit().await {
-        Ok(_) => record_relay(host, &copy.queue).await,
-        Err(Error::Invalid { message }) if message.contains(ROLL_BACK) => dead_letter(host, copy).await,
+        Ok(_) => transit.record_relay(&host.features, host.client.namespace(), &copy.queue).await,
+        Err(Error::Invalid { message }) if message.contains(ROLL_BACK) => {
+            dead_letter(host, transit, copy).await
+        }
         Err(error) => Err(error),
     }
 }
 
-async fn dead_letter(host: &Arc<VirtualHost>, copy: &Outgoing) -> Result<(), Error> {
+async fn dead_letter(host: &Arc<VirtualHost>, transit: Source<'_>, copy: &Outgoing) -> Result<(), Error> {
     let route = RefusedMessages(Arc::clone(host)).route(&copy.queue, true).await;
     let Some(route) = route.map_err(|error| Error::Unavailable { message: error.text })? else {
         return Ok(());
@@ -62,9 +68,5 @@ async fn dead_letter(host: &Arc<VirtualHost>, copy: &Outgoing) -> Result<(), Err
     // Several targets of one message may share a transit queue.
     letter.deduplication_id = format!("{} {}", String::from_utf8_lossy(&source), route.queue_uid);
     host.client.send(&route.transit_queue, [letter]).await?;
-    record_relay(host, &route.transit_queue).await
-}
-
-async fn record_relay(host: &VirtualHost, target: &str) -> Result<(), Error> {
-    host.level.record_relay(&host.client, DELAY_QUEUE, host.client.namespace(), target).await
+    transit.record_relay(&host.features, host.client.namespace(), &route.transit_queue).await
 }

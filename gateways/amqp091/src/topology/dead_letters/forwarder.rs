@@ -16,13 +16,14 @@ use phalanx_gateway::relay::{
     Interruption, Method, Move, Mover, Outgoing, Progress, Relay, RelayMemory, SendReport, Source,
 };
 use phalanx_gateway::{LogLimit, Resource};
+use phalanx_levels::Feature;
 use tokio_util::sync::CancellationToken;
 
 use super::due_duplicates::{may_become_letter, send_all};
 use super::history::Death;
 use super::served::{LetterId, NotedTargets, ServedTargets, letter_id};
 use crate::error::ReplyError;
-use crate::message::{AmqpMessage, NEWER_HEADERS_LEVEL, amqp10};
+use crate::message::{AmqpMessage, amqp10};
 use crate::topology::delays::{DELAY_QUEUE, Delay, copies_of_due, wait_for_queue};
 use crate::topology::errors::{Result, access_refused, precondition_failed};
 use crate::topology::host::VirtualHost;
@@ -36,11 +37,6 @@ pub(super) const ATTEMPTS_MAX: u32 = 20;
 const ROUTED_COPIES_MAX: usize = 2_048;
 /// Longest pause before a dead letter without a target is routed again, seconds.
 const REROUTE_PAUSE_SECS_MAX: u64 = 180;
-
-/// The feature level from which all gateways put the time into the deduplication id of a dead letter.
-const TIMED_IDS_LEVEL: u32 = 10;
-/// The feature level from which all nodes know the headers that keep a copy from arriving twice.
-const DEDUP_HEADERS_LEVEL: u32 = 10;
 
 /// A dead letter for each of its targets.
 type Copies = Vec<Outgoing>;
@@ -88,7 +84,7 @@ impl Relay for TransitRelay {
             stop.run_until_cancelled(wait_for_queue(host)).await.transpose()?;
         }
         let transit = Source { client: &host.client, queue: &self.queue, consumer_name: "dead letters" };
-        let open = Mover::open(transit, &host.level, &self.memory);
+        let open = Mover::open(transit, &host.features, &self.memory);
         let Some(mut mover) = stop.run_until_cancelled(open).await.transpose()? else { return Ok(()) };
         self.served.forget_stale();
         let forwarder = Forwarder {
@@ -118,7 +114,7 @@ impl Forwarder<'_> {
                     Ok(Routing::To(copies)) => {
                         copy_count += copies.len();
                         let reason = if copies.is_empty() { EndReason::NoRoute } else { EndReason::Moved };
-                        let mut next = self.to_move(delivery, copies, reason).await;
+                        let mut next = self.to_move(delivery, copies, reason);
                         if next.copies.iter().any(|copy| may_become_letter(self.host, self.transit, copy)) {
                             self.forward(mover, &mut moves).await?;
                             self.forward_alone(next, None).await;
@@ -133,11 +129,11 @@ impl Forwarder<'_> {
                         moves.push_back(next);
                     }
                     Ok(Routing::Refused(copies, error)) => {
-                        let next = self.to_move(delivery, copies, EndReason::Moved).await;
+                        let next = self.to_move(delivery, copies, EndReason::Moved);
                         self.forward_alone(next, Some(error)).await;
                     }
                     Ok(Routing::Cycle) => {
-                        let next = self.to_move(delivery, Vec::new(), EndReason::Cycle).await;
+                        let next = self.to_move(delivery, Vec::new(), EndReason::Cycle);
                         moves.push_back(next);
                     }
                     Ok(Routing::Later) => {
@@ -212,10 +208,10 @@ impl Forwarder<'_> {
         let message = if amqp10::is_from_amqp10(stored) {
             amqp10::dead_letter(stored, letter)?
         } else {
-            letter.into_stored(&self.host.level).await?
+            letter.into_stored(&self.host.features)?
         };
         let mut message = message.header(TRAIL, death.trail.clone()).group(stored.group.clone());
-        if self.host.level.is_at_least(NEWER_HEADERS_LEVEL).await {
+        if self.host.features.has(Feature::RabbitHeaders) {
             message = message.header(HISTORY, death.step.clone());
         }
         if self.needs_lasting_id(&death.queue, missing).await {
@@ -242,7 +238,7 @@ impl Forwarder<'_> {
                 continue;
             }
             let wanted = u8::try_from(message.priority).unwrap_or(u8::MAX);
-            let priority = queue.priority(wanted, &self.host.level).await.into();
+            let priority = queue.priority(wanted, &self.host.features).into();
             let message = Message { priority, delay: route.delay(position), ..message.clone() };
             copies.push(Outgoing { namespace: None, queue: Arc::clone(name), message });
         }
@@ -271,7 +267,7 @@ impl Forwarder<'_> {
     /// Whether a copy needs a long-lived deduplication id. By default, RabbitMQ's quorum queues dead-letter
     /// at most once, so a target must recognise its copy however late the next gateway resends it.
     async fn needs_lasting_id(&self, source: &str, missing: &mut HashSet<Arc<str>>) -> bool {
-        self.host.level.is_at_least(DEDUP_HEADERS_LEVEL).await
+        self.host.features.has(Feature::DedupOptions)
             && !self.is_at_least_once(source, missing).await.unwrap_or(false)
     }
 
@@ -293,12 +289,12 @@ impl Forwarder<'_> {
         )))
     }
 
-    async fn to_move(&self, delivery: Delivery, mut copies: Copies, reason: EndReason) -> Move<LetterId> {
+    fn to_move(&self, delivery: Delivery, mut copies: Copies, reason: EndReason) -> Move<LetterId> {
         let letter = letter_id(&delivery);
         let served: HashSet<_> = self.served.of(letter).collect();
         let noted = NotedTargets::of(&delivery);
         copies.retain(|copy| !served.contains(&copy.queue) && !noted.contains(&copy.queue));
-        let id = self.deduplication_id(&delivery).await;
+        let id = self.deduplication_id(&delivery);
         // A transaction would leave out the id that a publisher has given the message.
         let has_own_id = copies.iter().any(|copy| !copy.message.deduplication_id.is_empty());
         for Outgoing { message, .. } in &mut copies {
@@ -344,9 +340,9 @@ impl Forwarder<'_> {
     }
 
     /// A promotion gives sequences again that a target still remembers, so the id also has the letter's time.
-    async fn deduplication_id(&self, letter: &Delivery) -> String {
+    fn deduplication_id(&self, letter: &Delivery) -> String {
         let id = format!("{}/{}", self.transit.queue, letter.sequence());
-        if !self.host.level.is_at_least(TIMED_IDS_LEVEL).await {
+        if !self.host.features.has(Feature::TimedDeadLetterIds) {
             return id;
         }
         format!("{id}@{}", letter.enqueued().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis())
@@ -440,7 +436,7 @@ impl Forwarder<'_> {
     /// same way, which tells the consumer.
     async fn store_note(&self, item: SettleItem, note: Option<HeaderChanges>) {
         if let Some(note) = note
-            && self.host.level.is_at_least(DEDUP_HEADERS_LEVEL).await
+            && self.host.features.has(Feature::DedupOptions)
         {
             // After a failure, the next attempt writes it from memory.
             let _ = self.host.client.settle_with_headers(self.transit.queue, self.consumer, item, note).await;

@@ -3,6 +3,7 @@
 
 use phalanx_client::AccessAction;
 use phalanx_gateway::Resource;
+use phalanx_levels::Feature;
 
 use crate::topology::delays::name_hash;
 use crate::topology::errors::Result;
@@ -12,8 +13,6 @@ use crate::topology::records::{DeadLetterRoute, Entry, dead_letter_key};
 use crate::topology::rights::publisher_to;
 use crate::topology::routing::reachable_queues;
 
-/// The feature level from which all gateways know [`DeadLetterRoute::allowed`].
-const GRANTS_LEVEL: u32 = 10;
 /// Targets that a route remembers. Its record has room for this many in each of its earlier routes too.
 const ALLOWED_MAX: usize = 256;
 
@@ -25,7 +24,7 @@ pub(in crate::topology) async fn store_grants(
 ) -> Result<()> {
     let directory = host.callers.directory();
     let has_rules = directory.is_proof_required() && directory.is_current();
-    if queues.is_empty() || !has_rules || !host.level.is_at_least(GRANTS_LEVEL).await {
+    if queues.is_empty() || !has_rules || !host.features.has(Feature::DeadLetterGrants) {
         return Ok(());
     }
     for_each(queues, |queue| async move {

@@ -55,7 +55,7 @@ pub(in crate::topology) async fn copies_of_due(
             refusal = Some(error);
             continue;
         }
-        let priority = queue.priority(published.properties.priority.unwrap_or(0), &host.level).await.into();
+        let priority = queue.priority(published.properties.priority.unwrap_or(0), &host.features).into();
         let deduplication_id =
             if queue.deduplicates() { published.deduplication_id() } else { String::new() };
         let message = Message { priority, deduplication_id, ..message.clone() };

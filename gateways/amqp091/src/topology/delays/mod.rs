@@ -12,6 +12,7 @@ use std::time::Duration;
 use phalanx_client::Message;
 use phalanx_client::headers::amqp091::DELAYED_ROUTE;
 use phalanx_gateway::publish::Sender;
+use phalanx_levels::Feature;
 use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 
@@ -22,8 +23,6 @@ pub(super) use due::copies_of_due;
 pub(crate) use phalanx_gateway_amqp10_kit::rabbitmq::DELAY_QUEUE;
 pub(super) use queue::{DelayQueue, wait_for_queue};
 
-/// Below this feature level not every gateway forwards due messages, so they are routed when published.
-const DELAY_QUEUE_LEVEL: u32 = 10;
 /// Queues for which a delayed message remembers that its publisher was allowed to send there.
 const ALLOWED_QUEUES_MAX: usize = 1_024;
 
@@ -59,7 +58,7 @@ impl Delay {
         is_checked: bool,
     ) -> Result<Option<Self>> {
         let Some(duration) = route.delay else { return Ok(None) };
-        if !host.level.is_at_least(DELAY_QUEUE_LEVEL).await {
+        if !host.features.has(Feature::DelayQueue) {
             return Ok(None);
         }
         // Boxed, because every publish carries this future.

@@ -3,9 +3,10 @@
 use std::sync::Arc;
 
 use phalanx_client::{Client, Error, Extended, Queue};
+use phalanx_levels::Feature;
 
 use crate::topology::dead_letters::DeadLetterRoutes;
-use crate::topology::dormant::{ZERO_LIMITS_LEVEL, has_dormant_timeout};
+use crate::topology::dormant::has_dormant_timeout;
 use crate::topology::errors::Result;
 use crate::topology::for_each;
 use crate::topology::queues::{DeclaredQueue, LengthLimits, grow_share, within_quota};
@@ -33,8 +34,8 @@ impl PolicyApplier {
     pub(in crate::topology) async fn apply(&self, queues: Vec<Extended<Queue>>) -> Result<()> {
         // The policies must not be older than the queues, or this would undo the work of another gateway.
         self.records.sync().await?;
-        let has_ready_max = self.length_limits.has_ready_max().await?;
-        let has_zero_limits = self.length_limits.has_zero_limits().await?;
+        let has_ready_max = self.length_limits.has_ready_max();
+        let has_zero_limits = self.length_limits.has_zero_limits();
         for_each(queues, |queue| self.apply_to(queue, has_ready_max, has_zero_limits)).await
     }
 
@@ -46,8 +47,11 @@ impl PolicyApplier {
     ) -> Result<()> {
         let Some(mut declared) = DeclaredQueue::of(&queue) else { return Ok(()) };
         let definition = self.records.read().policies.definition(&queue.name, declared.is_quorum);
-        let marked =
-            self.records.read().policies.definition_since(&queue.name, declared.is_quorum, ZERO_LIMITS_LEVEL);
+        let marked = self.records.read().policies.definition_since(
+            &queue.name,
+            declared.is_quorum,
+            Feature::ZeroReadyLimits.level(),
+        );
         let mut settings = queue.settings();
         let lacked_settings = has_ready_max && declared.add_delivery_settings(&mut settings);
         if lacked_settings {
@@ -73,8 +77,7 @@ impl PolicyApplier {
             if lacked_zero {
                 settings = with_zero;
             }
-            let evicted_by_share =
-                has_zero_limits && self.length_limits.evict_only_ready(&mut settings).await?;
+            let evicted_by_share = has_zero_limits && self.length_limits.evict_only_ready(&mut settings);
             if !has_old_limit && !lacked_zero && !lacked_settings && !evicted_by_share {
                 if settings.extra.evicts_only_ready {
                     // Only plain publishes ask for room themselves. After a failure, the next sweep tries.
@@ -83,7 +86,7 @@ impl PolicyApplier {
                 return Ok(());
             }
         }
-        self.length_limits.count_only_ready(&mut settings).await?;
+        self.length_limits.count_only_ready(&mut settings);
         let annotations = Some(declared.annotate(queue.annotations.clone()));
         let admin = self.client.admin();
         let admin = admin.extended();

@@ -46,7 +46,7 @@ impl<'a> Policies<'a> {
     pub(crate) async fn put(self, mut policy: Policy) -> Result<bool> {
         static LOG_LIMIT: LogLimit = LogLimit::new();
         let is_new = self.plan(&policy).await?;
-        policy.set_at_level = self.session.host.length_limits.mark_for(&policy.definition).await?;
+        policy.set_at_level = self.session.host.length_limits.mark_for(&policy.definition);
         if policy.definition.keys().any(|key| is_of_federation(key))
             && let Some(silent) = LOG_LIMIT.admit()
         {

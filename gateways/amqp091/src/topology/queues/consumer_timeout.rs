@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use phalanx_client::{Extended, QueueInfo};
+use phalanx_levels::Feature;
 use serde_json::Value;
 
 use super::{DeclaredQueue, Queues};
-use crate::topology::dormant::{CONSUMER_TIMEOUT, LOWEST_MARK, has_dormant_timeout};
+use crate::topology::dormant::{CONSUMER_TIMEOUT, has_dormant_timeout};
 
 /// What a declaration contributes. Policies are looked up each time, so they reach open consumers.
 #[derive(Clone, Copy, Debug)]
@@ -45,6 +46,6 @@ impl Queues<'_> {
         }
         // A dormant timeout still protects its consumers from a shorter default.
         let longer = stored.filter(|stored| of_node.is_some_and(|default| *stored > default));
-        policy_ms(LOWEST_MARK).map(Duration::from_millis).or(longer)
+        policy_ms(Feature::DormantMarks.level()).map(Duration::from_millis).or(longer)
     }
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use phalanx_client::{AccessAction, Annotations, Error, Extended, Queue, QueueInfo, QueueSettings};
+use phalanx_levels::Feature;
 use tokio::time::Instant;
 
 use super::declared::DETACHED_WAIT;
@@ -13,7 +14,6 @@ use crate::codec::FieldTable;
 use crate::error::{ReplyCode, ReplyError};
 use crate::topology::arguments;
 use crate::topology::dead_letters::store_grants;
-use crate::topology::dormant::ZERO_LIMITS_LEVEL;
 use crate::topology::errors::{Result, access_refused, precondition_failed};
 use crate::topology::keys::{self, Place};
 
@@ -111,7 +111,7 @@ impl Queues<'_> {
         let mut declared = self.wanted_queue(declaration);
         records.sync_for(Instant::now()).await?;
         declared.policy = records.read().policies.definition(name, declared.is_quorum);
-        let mut settings = self.implied_settings(name, &declared).await?;
+        let mut settings = self.implied_settings(name, &declared);
         if let Some(share) = settings.extra.ready_bytes_max {
             settings.bytes_max = Some(share);
             settings.body_bytes_max = settings.body_bytes_max.min(Some(share));
@@ -120,23 +120,23 @@ impl Queues<'_> {
     }
 
     /// The settings that follow from a declaration and its policies.
-    pub(crate) async fn implied_settings(
-        self,
-        name: &str,
-        declared: &DeclaredQueue,
-    ) -> Result<Extended<QueueSettings>> {
+    pub(crate) fn implied_settings(self, name: &str, declared: &DeclaredQueue) -> Extended<QueueSettings> {
         let limits = &self.session.host.length_limits;
         let mut settings = Extended::from(declared.settings(name));
         settings.extra.parts = declared.parts();
-        limits.count_only_ready(&mut settings).await?;
-        if limits.has_ready_max().await? {
+        limits.count_only_ready(&mut settings);
+        if limits.has_ready_max() {
             declared.add_delivery_settings(&mut settings);
         }
         let records = &self.session.host.records;
-        let marked = records.read().policies.definition_since(name, declared.is_quorum, ZERO_LIMITS_LEVEL);
+        let marked = records.read().policies.definition_since(
+            name,
+            declared.is_quorum,
+            Feature::ZeroReadyLimits.level(),
+        );
         let mut with_zero = settings.clone();
-        let is_zero = declared.add_zero_limits(&marked, &mut with_zero) && limits.has_zero_limits().await?;
-        Ok(if is_zero { with_zero } else { settings })
+        let is_zero = declared.add_zero_limits(&marked, &mut with_zero) && limits.has_zero_limits();
+        if is_zero { with_zero } else { settings }
     }
 
     /// Whether a declaration was interrupted before it stored where dead letters go.
@@ -191,10 +191,10 @@ impl Queues<'_> {
         let admin = host.client.admin();
         let admin = admin.extended();
         self.check_creation(name, &declared)?;
-        declared.set_at_level = host.length_limits.mark_for(&declared.arguments).await?;
+        declared.set_at_level = host.length_limits.mark_for(&declared.arguments);
         host.records.sync_for(Instant::now()).await?;
         declared.policy = host.records.read().policies.definition(name, declared.is_quorum);
-        let settings = self.implied_settings(name, &declared).await?;
+        let settings = self.implied_settings(name, &declared);
         host.dead_letter_routes.create_transit_queue(&settings).await?;
         let annotations = declared.annotate(Annotations::new());
         let created = if declared.connection.is_some() {

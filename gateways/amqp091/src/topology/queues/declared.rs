@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use phalanx_client::{Annotations, Extended, Overflow, Queue, QueueSettings};
+use phalanx_levels::Feature;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -11,7 +12,6 @@ use crate::error::{ReplyCode, ReplyError};
 use crate::limits::EXPIRATION_MS_MAX;
 use crate::topology::arguments::{self, Arguments, type_name};
 use crate::topology::dead_letters::{transit_index, transit_queue};
-use crate::topology::dormant::ZERO_LIMITS_LEVEL;
 use crate::topology::errors::{ObjectName, Result, precondition_failed};
 
 pub(crate) const ANNOTATION: &str = "amqp";
@@ -226,8 +226,10 @@ impl DeclaredQueue {
     }
 
     pub(in crate::topology) fn has_zero_limit(&self, key: &str, marked: &Arguments) -> bool {
-        let own =
-            self.arguments.get(&format!("x-{key}")).filter(|_| self.set_at_level >= Some(ZERO_LIMITS_LEVEL));
+        let own = self
+            .arguments
+            .get(&format!("x-{key}"))
+            .filter(|_| self.set_at_level >= Some(Feature::ZeroReadyLimits.level()));
         own.into_iter().chain(marked.get(key)).any(|value| value.as_u64() == Some(0))
     }
 

@@ -1,71 +1,60 @@
 //! Maps `x-max-length` and `x-max-length-bytes` to the settings `ready_max` and `ready_bytes_max`. A cluster
 //! that does not support these yet gets `length_max` and `bytes_max` instead.
 
-use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
-use phalanx_client::{Error, Extended, Overflow, QueueSettings};
-use phalanx_gateway::FeatureLevel;
+use phalanx_client::{Extended, Overflow, QueueSettings};
+use phalanx_gateway::Features;
+use phalanx_levels::Feature;
 
 use super::declared::{BODY_BYTES_MAX, BYTES_MAX, LENGTH_MAX};
 use crate::topology::arguments::Arguments;
-use crate::topology::dormant::{LOWEST_MARK, ZERO_LIMITS_LEVEL, needs_mark};
-use crate::topology::errors::Result;
-
-const READY_MAX_LEVEL: u32 = 9;
-const EVICTS_ONLY_READY_LEVEL: u32 = 10;
+use crate::topology::dormant::needs_mark;
 
 pub(in crate::topology) struct LengthLimits {
-    level: Arc<FeatureLevel>,
+    features: Features,
+    /// Whether a stored queue had a limit of ready messages, which shows that the cluster knows them.
+    has_seen_ready_max: AtomicBool,
 }
 
 impl LengthLimits {
-    pub(in crate::topology) fn new(level: Arc<FeatureLevel>) -> Self {
-        Self { level }
+    pub(in crate::topology) fn new(features: Features) -> Self {
+        Self { features, has_seen_ready_max: AtomicBool::new(false) }
     }
 
     /// Whether the cluster can count only ready messages.
-    pub(in crate::topology) async fn has_ready_max(&self) -> Result<bool> {
-        Ok(self.has_reached(READY_MAX_LEVEL).await?)
+    pub(in crate::topology) fn has_ready_max(&self) -> bool {
+        self.is_sure_of(Feature::DeliverySettings) || self.has_seen_ready_max.load(Ordering::Relaxed)
     }
 
     /// Whether the cluster knows limits of 0.
-    pub(in crate::topology) async fn has_zero_limits(&self) -> Result<bool> {
-        Ok(self.has_reached(ZERO_LIMITS_LEVEL).await?)
+    pub(in crate::topology) fn has_zero_limits(&self) -> bool {
+        self.is_sure_of(Feature::ZeroReadyLimits)
     }
 
     /// The `set_at_level` of a queue or policy that is written now with these values.
-    pub(in crate::topology) async fn mark_for(&self, values: &Arguments) -> Result<Option<u32>> {
-        if !needs_mark(values) {
-            return Ok(None);
-        }
-        match self.level.has_reached(ZERO_LIMITS_LEVEL).await {
-            Ok(false) => Ok(Some(LOWEST_MARK)),
-            // An import may lack the right to read the level, and its limits must still count.
-            Ok(true) | Err(Error::Denied { .. }) => Ok(Some(ZERO_LIMITS_LEVEL)),
-            Err(error) => Err(error.into()),
-        }
+    pub(in crate::topology) fn mark_for(&self, values: &Arguments) -> Option<u32> {
+        // An import may lack the right to read the level, and its limits must still count.
+        let has_zero_limits = self.features.has(Feature::ZeroReadyLimits);
+        let feature = if has_zero_limits { Feature::ZeroReadyLimits } else { Feature::DormantMarks };
+        needs_mark(values).then_some(feature.level())
     }
 
     /// Keeps a queue whose size is its share of a quota from evicting by that size, if the cluster can.
     /// Returns whether that has changed the settings.
-    pub(in crate::topology) async fn evict_only_ready(
-        &self,
-        settings: &mut Extended<QueueSettings>,
-    ) -> Result<bool, Error> {
+    pub(in crate::topology) fn evict_only_ready(&self, settings: &mut Extended<QueueSettings>) -> bool {
         let is_missing = !settings.extra.evicts_only_ready
             && settings.overflow != Overflow::Reject
             && settings.extra.ready_bytes_max.is_some_and(|bytes| settings.bytes_max == Some(bytes))
-            && self.has_reached(EVICTS_ONLY_READY_LEVEL).await?;
+            && self.has_zero_limits();
         settings.extra.evicts_only_ready |= is_missing;
-        Ok(is_missing)
+        is_missing
     }
 
-    async fn has_reached(&self, level: u32) -> Result<bool, Error> {
-        match self.level.has_reached(level).await {
-            // An import has only its user's rights. The sweep of a gateway changes its queues over.
-            Err(Error::Denied { .. }) => Ok(false),
-            outcome => outcome,
-        }
+    /// An import that may not read the level writes the older settings. The sweep of a gateway changes its
+    /// queues over.
+    fn is_sure_of(&self, feature: Feature) -> bool {
+        self.features.has(feature) && !self.features.is_assumed()
     }
 
     /// Removes the limits of ready messages, to make room for new ones.
@@ -74,7 +63,7 @@ impl LengthLimits {
         settings.extra.ready_max_zero = false;
         settings.extra.ready_bytes_max_zero = false;
         if settings.extra.ready_max.take().or(settings.extra.ready_bytes_max.take()).is_some() {
-            self.level.note(READY_MAX_LEVEL);
+            self.has_seen_ready_max.store(true, Ordering::Relaxed);
         }
     }
 
@@ -99,21 +88,14 @@ impl LengthLimits {
     }
 
     /// Makes `length_max` and `bytes_max` limits of ready messages, if the cluster can.
-    pub(in crate::topology) async fn count_only_ready(
-        &self,
-        settings: &mut Extended<QueueSettings>,
-    ) -> Result<()> {
+    pub(in crate::topology) fn count_only_ready(&self, settings: &mut Extended<QueueSettings>) {
         let Extended { base, extra, .. } = settings;
-        if extra.ready_max.is_none() && base.length_max != Some(LENGTH_MAX) && self.has_ready_max().await? {
+        if extra.ready_max.is_none() && base.length_max != Some(LENGTH_MAX) && self.has_ready_max() {
             extra.ready_max = base.length_max.replace(LENGTH_MAX);
         }
-        if extra.ready_bytes_max.is_none()
-            && base.bytes_max != Some(BYTES_MAX)
-            && self.has_ready_max().await?
-        {
+        if extra.ready_bytes_max.is_none() && base.bytes_max != Some(BYTES_MAX) && self.has_ready_max() {
             extra.ready_bytes_max = base.bytes_max.replace(BYTES_MAX);
             base.body_bytes_max = Some(BODY_BYTES_MAX);
         }
-        Ok(())
     }
 }

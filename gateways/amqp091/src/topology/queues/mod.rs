@@ -218,7 +218,7 @@ impl<'a> Queues<'a> {
     /// The priority that a message has in a queue.
     pub(crate) async fn priority(self, queue: &str, wanted: u8) -> Result<u8> {
         let Some(queue) = self.session.host.queues.cached(queue).await? else { return Ok(0) };
-        Ok(queue.priority(wanted, self.session.level()).await)
+        Ok(queue.priority(wanted, self.session.features()))
     }
 
     pub(super) async fn usable(self, name: &str) -> Result<Arc<Extended<QueueInfo>>> {

@@ -26,7 +26,7 @@ pub(in crate::topology) async fn within_quota<T, F: Future<Output = Result<T, Er
     let is_over = outcome.as_ref().is_err_and(is_over_quota);
     let Some(bytes) = settings.extra.ready_bytes_max.filter(|_| is_over) else { return outcome };
     set_share(&mut settings, bytes);
-    let can_grow = limits.evict_only_ready(&mut settings).await?;
+    let can_grow = limits.evict_only_ready(&mut settings);
     let stored = store(settings).await?;
     if !can_grow && let Some(silent) = LOG_LIMIT.admit() {
         tracing::warn!(

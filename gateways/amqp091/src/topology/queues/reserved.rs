@@ -22,9 +22,7 @@ impl Queues<'_> {
             let now = self.check(&queue.name).await?;
             check_in_flight(now.messages, now.in_flight_count)?;
         }
-        if !queue.is_single_active
-            || (!queue.is_quorum && self.session.host.length_limits.has_ready_max().await?)
-        {
+        if !queue.is_single_active || (!queue.is_quorum && self.session.host.length_limits.has_ready_max()) {
             return Ok(());
         }
         let now = self.check(&queue.name).await?;

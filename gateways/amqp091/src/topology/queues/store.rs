@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use phalanx_client::{Client, Extended, Queue, QueueInfo};
-use phalanx_gateway::{FeatureLevel, LookupCache, Retention};
+use phalanx_gateway::{Features, LookupCache, Retention};
+use phalanx_levels::Feature;
 use tokio::time::Instant;
 
 use super::{DeclaredQueue, QueueStatus, is_client_queue};
@@ -15,8 +16,6 @@ use crate::topology::records::{Destination, Entry, RecordStore, StoredEntry, cre
 const AGE_MAX: Duration = Duration::from_secs(1);
 /// Queues that are remembered.
 const QUEUES_MAX: usize = 16_384;
-/// Below this feature level, priorities end at [`OLDER_PRIORITY_MAX`].
-const ALL_PRIORITIES_LEVEL: u32 = 10;
 const OLDER_PRIORITY_MAX: u8 = 31;
 
 type SharedQueueInfo = Arc<Extended<QueueInfo>>;
@@ -62,9 +61,9 @@ impl CachedQueue {
     }
 
     /// Queues of other protocols have all priorities.
-    pub(in crate::topology) async fn priority(&self, wanted: u8, level: &FeatureLevel) -> u8 {
+    pub(in crate::topology) fn priority(&self, wanted: u8, features: &Features) -> u8 {
         let priority = self.declared.as_ref().map_or(wanted, |declared| declared.priority(wanted));
-        let is_known = priority <= OLDER_PRIORITY_MAX || level.is_at_least(ALL_PRIORITIES_LEVEL).await;
+        let is_known = priority <= OLDER_PRIORITY_MAX || features.has(Feature::MessageLimits);
         if is_known { priority } else { OLDER_PRIORITY_MAX }
     }
 }

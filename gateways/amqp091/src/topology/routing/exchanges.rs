@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use phalanx_client::AccessAction;
+use phalanx_levels::Feature;
 use tokio::time::Instant;
 
 use super::consistent_hash::{self, HASH_HEADER, HASH_PROPERTY};
@@ -16,10 +17,6 @@ use crate::topology::rights::Grant;
 use crate::topology::sweep::Inventory;
 use crate::topology::{Delay, Session, arguments};
 
-/// Gateways of older versions would drop all that is published to an exchange that hashes.
-const CONSISTENT_HASH_LEVEL: u32 = 9;
-/// The feature level needed for a routing key that is not UTF-8. Older gateways would deliver it altered.
-const BINARY_KEY_LEVEL: u32 = 9;
 const DECLARE: &str = "amqp/exchange.declare";
 const PUBLISH: &str = "amqp/basic.publish";
 
@@ -56,9 +53,10 @@ impl<'a> Exchanges<'a> {
     ) -> Result<Route> {
         let host = &self.session.host;
         let grant = self.authorize_publish(exchange, received_at).await?;
-        if routing_key::binary(key).is_some() && !host.level.has_reached(BINARY_KEY_LEVEL).await? {
+        if routing_key::binary(key).is_some() && !host.features.has(Feature::BinaryKeys) {
             return Err(precondition_failed(format!(
-                "a routing key that is not UTF-8 needs feature level {BINARY_KEY_LEVEL}"
+                "a routing key that is not UTF-8 needs feature level {}",
+                Feature::BinaryKeys.level()
             )));
         }
         let route = host.router.route(exchange, key, extra_keys, properties).await?;
@@ -157,9 +155,10 @@ impl<'a> Exchanges<'a> {
         object.check_new()?;
         if Matching::of(&wanted) == Some(Matching::ConsistentHash) {
             consistent_hash::check_arguments(&wanted.arguments)?;
-            if !host.level.has_reached(CONSISTENT_HASH_LEVEL).await? {
+            if !host.features.has(Feature::ConsistentHash) {
                 return Err(precondition_failed(format!(
-                    "{object} needs feature level {CONSISTENT_HASH_LEVEL}: run `phalanx cluster upgrade`"
+                    "{object} needs feature level {}: run `phalanx cluster upgrade`",
+                    Feature::ConsistentHash.level()
                 )));
             }
         }

@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use phalanx_gateway::{AccessKey, Directory};
+use phalanx_gateway::{AccessKey, Directory, Features};
 
 use super::*;
 use crate::message::AmqpMessage;
@@ -27,7 +27,10 @@ impl Directory for Forbidden {
 }
 
 async fn session_with(fixture: &Fixture, rules: Forbidden) -> Session {
-    let topology = Topology::without_maintenance(Callers::new(fixture.client.clone(), rules), Vec::new());
+    let topology = Topology::without_maintenance(
+        Callers::new(fixture.client.clone(), rules, Features::newest()),
+        Vec::new(),
+    );
     topology.open(&Caller::proven("user:ann", None), ROOT).await.unwrap()
 }
 
@@ -51,7 +54,7 @@ fn delayed(body: &'static str, headers: Value) -> AmqpMessage {
 
 async fn publish(fixture: &Fixture, mut message: AmqpMessage) {
     let targets = Target::find_all(&fixture.one, &mut message, Instant::now()).await.unwrap();
-    let message = message.into_stored(fixture.one.level()).await.unwrap();
+    let message = message.into_stored(fixture.one.features()).unwrap();
     for target in targets {
         fixture.client.send(&target.queue, [target.copy_of(&message)]).await.unwrap();
     }
@@ -136,7 +139,7 @@ async fn the_next_gateway_knows_which_targets_have_a_message_that_waits_for_anot
         gateway.stop().await;
     }
     fixture.next("q").await.unwrap().ack().await.unwrap();
-    let callers = Callers::new(fixture.client.clone(), OpenDirectory);
+    let callers = Callers::new(fixture.client.clone(), OpenDirectory, Features::newest());
     let memory = RelayMemory::new(phalanx_gateway::MemoryShare::default().pool("moves", None));
     let _next = Topology::start(callers, Vec::new(), memory, CancellationToken::new());
     sleep(Duration::from_secs(120)).await;
@@ -189,7 +192,7 @@ async fn rights_are_checked_at_the_publish_and_again_for_queues_that_are_bound_l
     let mut message = delayed("a", json!({"x-delay": 1_000}));
     assert!(Target::find_all(&after, &mut message, Instant::now()).await.is_err());
     let targets = Target::find_all(&before, &mut message, Instant::now()).await.unwrap();
-    let waiting = targets[0].copy_of(&message.into_stored(before.level()).await.unwrap());
+    let waiting = targets[0].copy_of(&message.into_stored(before.features()).unwrap());
     for queue in ["new", "secret"] {
         fixture.queue(queue, json!({})).await;
         fixture.bind("later", queue, "k").await;

@@ -9,7 +9,7 @@ mod upgrade;
 use std::time::Duration;
 
 use phalanx_client::{Client, Delivery};
-use phalanx_gateway::OpenDirectory;
+use phalanx_gateway::{Features, OpenDirectory};
 use phalanx_memory::MemoryBroker;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
@@ -37,7 +37,7 @@ impl Fixture {
 
     async fn on(broker: MemoryBroker) -> Self {
         let client = broker.client().await.unwrap();
-        let callers = Callers::new(client.clone(), OpenDirectory);
+        let callers = Callers::new(client.clone(), OpenDirectory, Features::newest());
         let memory = RelayMemory::new(phalanx_gateway::MemoryShare::default().pool("moves", None));
         let gateways = [(); 2]
             .map(|()| Topology::start(callers.clone(), Vec::new(), memory.clone(), CancellationToken::new()));

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
+use phalanx_levels::Feature;
 use tokio::sync::OwnedMutexGuard;
 use tokio::time::{MissedTickBehavior, interval};
 
@@ -16,7 +17,6 @@ use crate::coordinator::rows::TransactionPhase::{Aborted, Aborting, Committed, C
 use crate::coordinator::rows::TransactionRow;
 use crate::coordinator::{Coordinator, stage};
 use crate::error::ok_if_missing;
-use crate::feature_level::MARKERS_LEVEL;
 use crate::gateway::GatewayState;
 
 /// How often the coordinator looks for unfinished and timed-out transactions.
@@ -142,7 +142,7 @@ impl Coordinator {
     }
 
     fn take_due(&self, gateway: &GatewayState, count_max: usize) -> Vec<(String, OwnedMutexGuard<()>)> {
-        let has_markers = gateway.level.knows(MARKERS_LEVEL);
+        let has_markers = gateway.features.has(Feature::Markers);
         let state = self.state.lock();
         let due = state.transactions.values().filter(|one| {
             one.row.is_ending()
@@ -178,7 +178,7 @@ impl Coordinator {
             self.complete(id);
             self.flush().await?;
         }
-        if gateway.level.is_at_least(MARKERS_LEVEL).await {
+        if gateway.features.has(Feature::Markers) {
             self.change_if(id, |one| one.row.is_staged() && !one.row.is_busy(), TransactionRow::end_staging);
         }
         for name in self.read(id, |current| Ok(current.row.old_stages.clone()))? {

@@ -6,6 +6,7 @@
 use std::time::{Duration, SystemTime};
 
 use phalanx_client::{AppendBatch, Error, LogMarker, LogProducer, unix_ms};
+use phalanx_levels::Feature;
 use tokio::time::sleep;
 
 use super::unavailable;
@@ -14,7 +15,6 @@ use crate::codec::ErrorCode;
 use crate::coordinator::Coordinator;
 use crate::coordinator::rows::{TransactionPhase, TransactionRow};
 use crate::error::ok_if_missing;
-use crate::feature_level::MARKERS_LEVEL;
 use crate::gateway::GatewayState;
 use crate::topics::partition_name;
 
@@ -53,8 +53,7 @@ impl Coordinator {
     /// returns.
     pub(in crate::coordinator) async fn end_orphans(&self, gateway: &GatewayState) {
         loop {
-            let is_done =
-                gateway.level.is_at_least(MARKERS_LEVEL).await && self.search_orphans(gateway).await;
+            let is_done = gateway.features.has(Feature::Markers) && self.search_orphans(gateway).await;
             sleep(if is_done { ORPHANS_INTERVAL } else { ORPHANS_RETRY_PAUSE }).await;
         }
     }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use phalanx_levels::Feature;
 use prost::Message as _;
 
 use super::{ProducerClaim, unavailable};
@@ -11,7 +12,6 @@ use crate::coordinator::rows::{
     OffsetRow, PartitionSet, TransactionPhase, TransactionRow, TransactionTopicRow,
 };
 use crate::coordinator::{Coordinator, CoordinatorState, MemberClaim, stage};
-use crate::feature_level::WHOLE_COMMITS_LEVEL;
 use crate::gateway::GatewayState;
 use crate::limits::TRANSACTION_BYTES_MAX;
 
@@ -65,7 +65,7 @@ impl Coordinator {
             trimmed.map_err(|error| unavailable(&row.id, error))?;
         }
         row.begin();
-        if row.is_staged() && gateway.level.is_at_least(WHOLE_COMMITS_LEVEL).await {
+        if row.is_staged() && gateway.features.has(Feature::WholeCommits) {
             row.partitions = Some(PartitionSet::default());
         }
         Ok(row)

@@ -8,13 +8,13 @@ use std::time::Duration;
 
 use futures::StreamExt as _;
 use phalanx_client::gateways::{self, AskGatewayRequest, Attachment, GatewayOutcome, GatewayQuestion};
+use phalanx_levels::Feature;
 use prost::Message as _;
 use tokio::time::{sleep, timeout};
 
 use super::ProducerClaim;
 use crate::codec::ErrorCode;
 use crate::coordinator::{Coordinator, TransactionTopicRow};
-use crate::feature_level::MARKERS_LEVEL;
 use crate::gateway::GatewayState;
 
 /// The protocol name under which the coordinator receives these requests.
@@ -92,7 +92,7 @@ impl Coordinator {
     pub(in crate::coordinator) async fn answer_peers(&self, gateway: &GatewayState) {
         loop {
             // The console of an older node would show the name as a protocol.
-            if gateway.level.is_at_least(MARKERS_LEVEL).await
+            if gateway.features.has(Feature::Markers)
                 && let Ok(Attachment { questions, answers }) =
                     gateways::attach(&gateway.own, &[PROTOCOL.to_owned()]).await
             {

@@ -75,7 +75,7 @@ async fn answer(
         locked = timeout(WAIT_MAX, LockedGroup::new(gateway, &coordinator, &group)).await.ok();
     }
     if is_joining {
-        locked.as_ref().ok_or(ErrorCode::CoordinatorLoadInProgress)?.create().await?;
+        locked.as_ref().ok_or(ErrorCode::CoordinatorLoadInProgress)?.create()?;
     }
     if let Some(locked) = &locked {
         timeout(WAIT_MAX, prepare(locked, unprepared())).await.unwrap_or(Ok(()))?;

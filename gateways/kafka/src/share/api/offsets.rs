@@ -128,7 +128,7 @@ pub(crate) async fn alter(
         let operation = Some("kafka/AlterShareGroupOffsets");
         let coordinator = coordinator_for(session, AccessAction::Receive, &group, operation).await?;
         let locked = LockedGroup::new(&session.gateway, &coordinator, &group).await;
-        locked.create().await?;
+        locked.create()?;
         coordinator.check_share_group_is_empty(&group)?;
         for topic in wanted {
             topics.push(alter_topic(session, &locked, topic).await);

@@ -6,7 +6,7 @@ use futures::future::join_all;
 use phalanx_client::{Delivery, Error, Message};
 
 use super::Outgoing;
-use crate::FeatureLevel;
+use crate::Features;
 use crate::relay::Source;
 
 /// Copies of one message that are sent at the same time.
@@ -36,7 +36,7 @@ impl From<Error> for SendReport {
 /// Sends each copy to its target, and leaves the delivery unsettled. The copies must have deduplication ids.
 pub async fn send_copies(
     source: Source<'_>,
-    level: &FeatureLevel,
+    features: &Features,
     delivery: &Delivery,
     copies: &[Outgoing],
 ) -> SendReport {
@@ -48,7 +48,7 @@ pub async fn send_copies(
             report.errors.push(Error::LeaseOver { token: delivery.token() });
             break;
         }
-        let sends = some.iter().map(|copy| send(source, level, copy, vec![copy.message.clone()]));
+        let sends = some.iter().map(|copy| send(source, features, copy, vec![copy.message.clone()]));
         for (outcome, copy) in join_all(sends).await.into_iter().zip(some) {
             match outcome {
                 Ok(duplicates) => {
@@ -67,13 +67,13 @@ pub async fn send_copies(
 /// Returns which of them were duplicates.
 pub(super) async fn send(
     source: Source<'_>,
-    level: &FeatureLevel,
+    features: &Features,
     copy: &Outgoing,
     messages: Vec<Message>,
 ) -> Result<Vec<bool>, Error> {
     let namespace = copy.namespace.as_deref().unwrap_or(source.client.namespace());
     let client = source.client.in_namespace(namespace);
     let receipt = Box::pin(client.send_by_part(&copy.queue, messages, client.random_id())).await?;
-    level.record_relay(source.client, source.queue, namespace, &copy.queue).await?;
+    source.record_relay(features, namespace, &copy.queue).await?;
     Ok(receipt.sent.iter().map(|sent| sent.duplicate).collect())
 }

@@ -19,10 +19,11 @@ use tokio_util::sync::CancellationToken;
 
 use super::memory::{Account, Health};
 use super::{RelayMemory, Source};
+use crate::Features;
 use crate::publish::Halving;
-use crate::{BOOKS_LEVEL, FeatureLevel};
 use batch::{Batch, CALL_BYTES_MAX, CALL_COPIES, MESSAGES_MAX};
 pub use copies::{SendReport, send_copies};
+use phalanx_levels::Feature;
 
 /// Leased messages: one batch on its way, and one that arrives meanwhile.
 const WINDOW: u32 = 2 * MESSAGES_MAX as u32;
@@ -32,7 +33,7 @@ const LINGER_BYTES_MAX: usize = 256 * 1024;
 /// A consumer whose messages go to other queues.
 pub struct Mover<'a> {
     source: Source<'a>,
-    level: &'a FeatureLevel,
+    features: &'a Features,
     consumer: Consumer,
     account: Arc<Account>,
     window_bytes: u64,
@@ -95,13 +96,13 @@ impl<'a> Mover<'a> {
     /// If the queue cannot be consumed now.
     pub async fn open(
         source: Source<'a>,
-        level: &'a FeatureLevel,
+        features: &'a Features,
         memory: &RelayMemory,
     ) -> Result<Self, Error> {
         let account = memory.account("", 1 + CALL_COPIES);
         Ok(Self {
             source,
-            level,
+            features,
             window_bytes: account.window_bytes(),
             consumer: source.consumer(&account).window(WINDOW).open().await?,
             account,
@@ -212,10 +213,10 @@ impl<'a> Mover<'a> {
             }
         }
         let report = match batch.moves {
-            [only] => send_copies(self.source, self.level, &only.delivery, &only.copies).await,
+            [only] => send_copies(self.source, self.features, &only.delivery, &only.copies).await,
             several => {
                 let messages = several.iter().map(|one| one.copies[0].message.clone()).collect();
-                let sent = copies::send(self.source, self.level, &several[0].copies[0], messages).await;
+                let sent = copies::send(self.source, self.features, &several[0].copies[0], messages).await;
                 sent.map_or_else(SendReport::from, |duplicates| SendReport {
                     duplicates,
                     ..SendReport::default()
@@ -227,7 +228,7 @@ impl<'a> Mover<'a> {
 
     async fn commit<T>(&self, moves: &[Move<T>]) -> Result<(), Error> {
         // Older nodes take no settle with a reason in a transaction.
-        let has_books = self.level.is_at_least(BOOKS_LEVEL).await;
+        let has_books = self.features.has(Feature::Books);
         let mut transaction = self.source.client.transaction();
         for Move { delivery, copies, method, reason, .. } in moves {
             // A transaction that owned the delivery would release it when it is rejected.

@@ -1,7 +1,7 @@
 use phalanx_client::{EndReason, Error};
 
 use super::*;
-use crate::FeatureLevel;
+use crate::Features;
 
 const METHODS: [Method; 3] = [Method::Transaction, Method::Send, Method::TransactionOrSend];
 
@@ -19,9 +19,9 @@ impl Relay for TestRelay {
     }
 
     async fn run(&mut self, stop: &CancellationToken) -> Result<(), Interruption> {
-        let level = FeatureLevel::new(self.client.clone());
+        let features = Features::newest();
         let source = Source { client: &self.client, queue: &self.queue, consumer_name: "test" };
-        let mut mover = Mover::open(source, &level, &RelayMemory::new(pool())).await?;
+        let mut mover = Mover::open(source, &features, &RelayMemory::new(pool())).await?;
         let outcome = self.move_all(&mut mover, stop).await;
         mover.close().await;
         Ok(outcome?)

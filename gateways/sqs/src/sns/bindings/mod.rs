@@ -20,7 +20,8 @@ use crate::wire::ApiError;
 pub(super) use form::FormCache;
 pub(crate) use outdated::preview_upgrade;
 pub(super) use outdated::warn_of_outdated;
-use verdicts::{STRICT_ANNOTATION, VERDICTS_LEVEL, with_verdicts};
+use phalanx_levels::Feature;
+use verdicts::{STRICT_ANNOTATION, with_verdicts};
 pub(super) use verdicts::{add_verdicts, compared_types};
 
 /// The bindings of a topic, as the caller may see them.
@@ -64,7 +65,7 @@ pub(super) async fn update(
     write_attributes(&[(name.to_owned(), changed.attribute(name).to_owned())].into(), &mut annotations);
     let mut wanted = conditions(changed)?;
     // A message with verdicts may be on its way.
-    if call.state.level.has_reached(VERDICTS_LEVEL).await? {
+    if call.state.features.has(Feature::Verdicts) {
         wanted = with_verdicts(wanted, &topic.name, &changed.name);
         if name == FILTER_POLICY {
             annotations.insert(STRICT_ANNOTATION.to_owned(), "true".into());

@@ -7,8 +7,9 @@ use std::time::Duration;
 
 use phalanx_client::{Binding, Client, Error};
 use phalanx_gateway::upgrade::{LevelStep, UpgradeNote};
+use phalanx_levels::Feature;
 
-use super::verdicts::{STRICT_ANNOTATION, VERDICTS_LEVEL};
+use super::verdicts::STRICT_ANNOTATION;
 use crate::sns::topic::naming::TOPIC_SUFFIX;
 
 /// Pause while the catalog cannot be read.
@@ -32,13 +33,13 @@ pub(crate) async fn preview_upgrade(client: Client, step: LevelStep) -> Result<V
     let mut notes = Vec::new();
     for binding in list_outdated(&client).await? {
         let object = format!("subscription {}/{}", binding.topic, binding.name);
-        if step.reaches(VERDICTS_LEVEL) {
+        if step.reaches(Feature::Verdicts) {
             let text = "it also gets arrays that match its policy, and feeds a queue that was created anew";
             notes.push(UpgradeNote::change(&object, text));
         }
         let is_lax =
             !binding.conditions.filter.is_empty() && !binding.annotations.contains_key(STRICT_ANNOTATION);
-        if is_lax && step.to >= VERDICTS_LEVEL {
+        if is_lax && Feature::Verdicts.is_in(step.to) {
             notes.push(UpgradeNote::dormant(&object, "a mismatch of types", "its FilterPolicy is set again"));
         }
     }

@@ -6,6 +6,7 @@
 
 use phalanx_client::{Admin, Binding, Conditions, Error, Message};
 use phalanx_gateway::LogLimit;
+use phalanx_levels::Feature;
 
 use crate::call::{Call, hashed_id};
 use crate::message::headers::{TYPES, VERDICTS};
@@ -16,8 +17,6 @@ use crate::sns::subscription::attributes::FILTER_POLICY;
 use crate::sns::{TopicAddress, read_attributes};
 use crate::wire::errors::{ApiError, SERVICE_UNAVAILABLE};
 
-/// The feature level from which all gateways hide the verdicts header.
-pub(super) const VERDICTS_LEVEL: u32 = 10;
 /// Says that the shard of a binding has the filter that reads verdicts. The catalog has it earlier. Stored.
 const READY_ANNOTATION: &str = "sns.reads-verdicts";
 /// Says that the filter policy was set at that level. An earlier one ignored types, and keeps taking all that
@@ -34,9 +33,7 @@ pub(in crate::sns) async fn add_verdicts(
     types: &ComparedTypes,
     messages: &mut [Message],
 ) -> Result<(), ApiError> {
-    if !messages.iter().any(|one| needs_verdicts(one, types))
-        || !call.state.level.has_reached(VERDICTS_LEVEL).await?
-    {
+    if !messages.iter().any(|one| needs_verdicts(one, types)) || !call.state.features.has(Feature::Verdicts) {
         return Ok(());
     }
     let admin = call.state.callers.own().in_namespace(topic.client.namespace()).admin();

@@ -7,10 +7,11 @@ use std::sync::Arc;
 use phalanx_client::{Delivery, Error, Message, unix_ms};
 use phalanx_gateway::LogLimit;
 use phalanx_gateway::relay::Interruption;
+use phalanx_levels::Feature;
 use tokio_util::sync::CancellationToken;
 
 use super::SnsRelay;
-use crate::message::{dedup, headers};
+use crate::message::headers;
 use crate::metrics::Outcome;
 use crate::queue::name;
 use crate::sns::filter::FilterPolicy;
@@ -19,8 +20,6 @@ use crate::sns::subscription::attributes::Policies;
 use crate::sns::subscription::{Protocol, Subscription};
 use crate::sns::topic::cache::KnownTopic;
 
-/// The feature level from which a dead letter says where it comes from, and can go back there.
-const FAILURES_LEVEL: u32 = 9;
 const CAUSE_CHARS_MAX: usize = 256;
 
 /// One version of a subscription, ready for messages.
@@ -134,13 +133,13 @@ impl<'a> Route<'a> {
             let envelope = form.envelope(&message, "");
             form.signature = Some(state.sns.signer.sign(&envelope, version.unwrap_or_default()).await?);
         }
-        let has_dedup_options = state.level.is_at_least(dedup::OPTIONS_LEVEL).await;
+        let has_dedup_options = state.features.has(Feature::DedupOptions);
         Ok(Some(Notification { message, form, is_sent_back, relay_key, has_dedup_options }))
     }
 
     /// Notes in a message why it goes to the dead-letter queue.
-    pub(super) async fn mark_failed(&self, notification: &mut Notification, reason: &str, cause: &str) {
-        if !self.relay.state.level.is_at_least(FAILURES_LEVEL).await {
+    pub(super) fn mark_failed(&self, notification: &mut Notification, reason: &str, cause: &str) {
+        if !self.relay.state.features.has(Feature::SnsRelays) {
             return;
         }
         notification.form.failure = Some(Failure {

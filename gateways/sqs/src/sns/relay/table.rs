@@ -7,11 +7,11 @@ use futures::future::join_all;
 use phalanx_client::{Client, Record};
 use phalanx_gateway::relay::Relays;
 use phalanx_gateway::{RecordMirror, RecordTable};
+use phalanx_levels::Feature;
 use tokio::time::timeout;
 
 use super::SnsRelay;
 use crate::gateway::State;
-use crate::sns::RELAY_LEVEL;
 use crate::sns::bindings::warn_of_outdated;
 use crate::sns::subscription::Subscription;
 use crate::sns::subscription::store::RECORD_KIND;
@@ -30,7 +30,7 @@ pub(super) struct RelayTable {
 /// Runs the relays of all accounts until the shutdown.
 pub(crate) async fn run_all(state: Arc<State>) {
     let follow_all = async {
-        state.level.wait_for(RELAY_LEVEL).await;
+        state.features.wait_for(Feature::SnsRelays).await;
         let following = join_all(
             state.settings.accounts.namespaces().into_iter().map(|namespace| follow(&state, namespace)),
         );

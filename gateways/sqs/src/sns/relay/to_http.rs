@@ -106,9 +106,9 @@ async fn dead_letter(
         route.note_undeliverable(Outcome::Dropped, why);
         return Ok(Verdict::GiveUp(EndReason::OutOfAttempts));
     };
-    route.mark_failed(&mut notification, "endpoint-failed", &why.to_string()).await;
+    route.mark_failed(&mut notification, "endpoint-failed", &why.to_string());
     let copies = [target.copy(&notification, false)];
-    let mut report = send_copies(route.relay.source(), &route.relay.state.level, delivery, &copies).await;
+    let mut report = send_copies(route.relay.source(), &route.relay.state.features, delivery, &copies).await;
     let Some(error) = report.errors.pop() else {
         route.count(Outcome::DeadLettered, 1);
         return Ok(Verdict::GiveUp(EndReason::DeadLettered));

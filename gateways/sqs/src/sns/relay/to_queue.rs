@@ -23,7 +23,7 @@ struct Addressed {
 
 pub(super) async fn run(route: &Route<'_>) -> Result<(), Interruption> {
     let state = &route.relay.state;
-    let open = Mover::open(route.relay.source(), &state.level, &state.sns.move_memory);
+    let open = Mover::open(route.relay.source(), &state.features, &state.sns.move_memory);
     let Some(mut mover) = route.stop.run_until_cancelled(open).await.transpose()? else { return Ok(()) };
     let outcome = move_all(route, &mut mover).await;
     mover.close().await;
@@ -77,7 +77,7 @@ async fn address(
             continue;
         };
         if outcome == Outcome::DeadLettered {
-            route.mark_failed(&mut notification, "queue-missing", &route.subscription.endpoint).await;
+            route.mark_failed(&mut notification, "queue-missing", &route.subscription.endpoint);
         }
         moves.push_back(Addressed { notification, target, outcome }.into_move(route, delivery)?);
     }
@@ -102,7 +102,7 @@ async fn dead_letter(
         drop(rejected.delivery.park());
         return Ok(None);
     };
-    route.mark_failed(&mut notification, "queue-refused", &why).await;
+    route.mark_failed(&mut notification, "queue-refused", &why);
     let letter = Addressed { notification, target, outcome: Outcome::DeadLettered };
     letter.into_move(route, rejected.delivery).map(Some)
 }

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use futures::future::try_join_all;
 use phalanx_client::{Error, Peek, SubscriptionStart, TopicName};
+use phalanx_levels::Feature;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::store::{CALLS_MAX, RELAY_RESUME, Store, backlog_settings, key};
@@ -16,11 +17,9 @@ use crate::call::Call;
 use crate::sns::AttributeTexts;
 use crate::wire::errors::{ApiError, SERVICE_UNAVAILABLE};
 
-/// The feature level from which all relays know ended subscriptions and earlier attributes.
-pub(super) const KEPT_BACKLOG_LEVEL: u32 = 10;
 /// Longest wait for a backlog: enough for a takeover.
 pub(super) const RELAY_WAIT: Duration = Duration::from_secs(15);
-/// Longest wait for a backlog below [`KEPT_BACKLOG_LEVEL`], while a queue accepts messages. SDKs wait a
+/// Longest wait for a backlog below [`Feature::KeptBacklogs`], while a queue accepts messages. SDKs wait a
 /// minute for a response.
 const DRAIN_WAIT: Duration = Duration::from_secs(45);
 pub(super) const DRAIN_POLL: Duration = Duration::from_millis(20);
@@ -139,7 +138,7 @@ impl Store {
         call: &Call,
         subscriptions: &[Subscription],
     ) -> Result<Vec<Subscription>, ApiError> {
-        let can_keep = call.state.level.has_reached(KEPT_BACKLOG_LEVEL).await?;
+        let can_keep = call.state.features.has(Feature::KeptBacklogs);
         let deadline = Instant::now() + RELAY_WAIT;
         let all = async {
             let mut lagging = Vec::new();

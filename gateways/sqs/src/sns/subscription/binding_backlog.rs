@@ -5,11 +5,12 @@
 
 use futures::future::try_join_all;
 use phalanx_client::{AccessAction, Error, unix_ms};
+use phalanx_levels::Feature;
 use tokio::time::{Instant, sleep};
 
 use super::Subscription;
 use super::attributes::{FILTER_POLICY, RAW_DELIVERY, REDRIVE_POLICY};
-use super::backlog::{DRAIN_POLL, KEPT_BACKLOG_LEVEL, RELAY_WAIT};
+use super::backlog::{DRAIN_POLL, RELAY_WAIT};
 use super::store::{CALLS_MAX, KEY_CHARS, NO_MESSAGES, Store, backlog_settings};
 use super::subscribe::{check_target, key_of, queue_identity};
 use crate::call::Call;
@@ -27,7 +28,7 @@ impl Store {
         ending: &[Subscription],
     ) -> Result<(), ApiError> {
         if !call.may(AccessAction::Manage, &topic.client, &topic.name)
-            || !call.state.level.has_reached(KEPT_BACKLOG_LEVEL).await?
+            || !call.state.features.has(Feature::KeptBacklogs)
         {
             return Ok(());
         }

@@ -4,6 +4,7 @@ use phalanx_client::AccessAction;
 use phalanx_gateway::catalog_objects::{Plan, SettingValues, Viewer, changed_keys, check_keys};
 use phalanx_gateway::objects::{Definition, ObjectError, Spec, Stored};
 use phalanx_gateway::push::without_password;
+use phalanx_levels::Feature;
 use serde_json::json;
 
 use super::object::label;
@@ -13,7 +14,7 @@ use crate::call::Call;
 use crate::objects::{run, spec_of, texts};
 use crate::queue::Arn;
 use crate::region::naming::{plain, shown};
-use crate::sns::{RELAY_LEVEL, topic_of_arn};
+use crate::sns::topic_of_arn;
 use crate::wire::Input;
 
 /// Leaves out what follows from the name, so that a file also fits another region or account.
@@ -68,7 +69,7 @@ pub(crate) async fn plan(
         return Err(invalid(&format!("with this Endpoint, the name must be {topic_name}/{label}")));
     }
     if current.is_none() {
-        check_new(&call, &wanted).await?;
+        check_new(&call, &wanted)?;
         // The real name will end in other random digits.
         let rows = vec![(Stored::Subscription(wanted.backlog()), SettingValues::default())];
         let write = async move { run(&call, "Subscribe", request).await };
@@ -91,10 +92,10 @@ pub(crate) async fn plan(
     Ok(Plan::new(changed, Box::pin(write)))
 }
 
-async fn check_new(call: &Call, wanted: &Subscription) -> Result<(), ObjectError> {
+fn check_new(call: &Call, wanted: &Subscription) -> Result<(), ObjectError> {
     let is_unreachable = ["//0.0.0.0:", "//[::]:"].iter().any(|any| call.base_url.contains(any));
-    let why = if !call.state.level.has_reached(RELAY_LEVEL).await? {
-        format!("it needs feature level {RELAY_LEVEL}: run `phalanx cluster upgrade`")
+    let why = if !call.state.features.has(Feature::SnsRelays) {
+        format!("it needs feature level {}: run `phalanx cluster upgrade`", Feature::SnsRelays.level())
     } else if wanted.protocol != Protocol::Sqs && is_unreachable {
         "the endpoint needs a URL to confirm with: set gateway.sqs.public_url".to_owned()
     } else {

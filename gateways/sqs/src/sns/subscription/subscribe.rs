@@ -5,10 +5,10 @@ use std::time::SystemTime;
 use phalanx_client::{AccessAction, Error, unix_ms};
 use phalanx_gateway::message_ids::uuid;
 use phalanx_gateway::push::{PushError, has_mask};
+use phalanx_levels::Feature;
 use serde_json::json;
 
 use super::attributes::REDRIVE_POLICY;
-use super::backlog::KEPT_BACKLOG_LEVEL;
 use super::store::{KEY_CHARS, Store};
 use super::{Protocol, Subscription, confirmation};
 use crate::call::{Answer, Call, hashed_id};
@@ -19,7 +19,7 @@ use crate::region;
 use crate::sns::errors::{invalid, topic_error};
 use crate::sns::topic::namesake;
 use crate::sns::topic::naming::{NAMES_BYTES_MAX, SHORT_NAME_CHARS, exists};
-use crate::sns::{RELAY_LEVEL, TopicAddress, bindings, topic_address};
+use crate::sns::{TopicAddress, bindings, topic_address};
 use crate::wire::errors::{SERVICE_UNAVAILABLE, SUBSCRIPTION_LIMIT_EXCEEDED};
 use crate::wire::input::shortened;
 use crate::wire::{ApiError, Input};
@@ -209,7 +209,7 @@ async fn find_or_create(
         }
         Some(left_over) => wanted.version = left_over.version,
         None if !has_room_for(topic, &wanted.name) => return bind_to_old_topic(call, topic, &wanted).await,
-        None if call.state.level.has_reached(RELAY_LEVEL).await? => {}
+        None if call.state.features.has(Feature::SnsRelays) => {}
         None => return bindings::create(call, topic, &wanted).await,
     }
     if call.state.sns.relays.len() >= SUBSCRIPTIONS_MAX {
@@ -266,6 +266,6 @@ async fn find_binding(
 async fn must_stay(call: &Call, topic: &TopicAddress, binding: &Subscription) -> Result<bool, ApiError> {
     let store = Store::of(call, topic);
     Ok(matches!(binding.dead_letter_queue(), Ok(Some(_)))
-        && call.state.level.has_reached(KEPT_BACKLOG_LEVEL).await?
+        && call.state.features.has(Feature::KeptBacklogs)
         && !exists(store.0.admin().queue_info(&binding.name).await)?)
 }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use phalanx_client::Error;
 use phalanx_gateway::{LookupCache, Retention};
+use phalanx_levels::Feature;
 
 use super::attributes::{
     self, CONTENT_DEDUPLICATION, DELIVERY_POLICY, MESSAGE_SIZE, SIGNATURE_VERSION, THROUGHPUT_SCOPE,
@@ -18,7 +19,7 @@ use crate::sns::delivery_policy::TopicPolicy;
 use crate::sns::filter::ComparedTypes;
 use crate::sns::notification::TOPIC_SEQUENCE_BASE;
 use crate::sns::signing::SignatureVersion;
-use crate::sns::{AttributeTexts, RELAY_LEVEL, TopicAddress, read_attributes};
+use crate::sns::{AttributeTexts, TopicAddress, read_attributes};
 
 /// Topics that are known.
 const TOPICS_MAX: usize = 10_000;
@@ -127,7 +128,7 @@ async fn read(state: &State, namespace: &str, name: &str) -> Found {
     let admin = state.callers.own().in_namespace(namespace).admin();
     let (info, bindings) = tokio::try_join!(admin.topic_info(name), admin.list_bindings(name))?;
     let attributes = read_attributes(&info.topic.annotations);
-    let has_relays = state.level.has_reached(RELAY_LEVEL).await?;
+    let has_relays = state.features.has(Feature::SnsRelays);
     let retains = info.topic.settings.retain.is_some() || info.topic.settings.retain_bytes.is_some();
     Ok(Arc::new(KnownTopic {
         uid: info.topic.uid,

@@ -1,10 +1,10 @@
 //! The name of a topic in Phalanx. A long one is shortened, to leave room for the names of subscriptions.
 
 use phalanx_client::Error;
+use phalanx_levels::Feature;
 
 use crate::call::hashed_id;
 use crate::gateway::State;
-use crate::sns::RELAY_LEVEL;
 
 /// End of the names of topics in Phalanx. No queue of SQS can have such a name.
 pub(in crate::sns) const TOPIC_SUFFIX: &str = ".topic";
@@ -34,7 +34,7 @@ pub(crate) async fn stored_name(state: &State, namespace: &str, name: &str) -> R
 }
 
 async fn has_old_name(state: &State, namespace: &str, plain: &str, shortened: &str) -> Result<bool, Error> {
-    if !state.level.has_reached(RELAY_LEVEL).await? {
+    if !state.features.has(Feature::SnsRelays) {
         return Ok(true);
     }
     let topics = &state.sns.topics;

@@ -1,0 +1,30 @@
+//! Tells the gateways and the console of a node what its cluster can do.
+
+use std::sync::Arc;
+
+use phalanx_gateway::Features;
+use phalanx_server::RunningNode;
+
+use crate::Services;
+
+impl Services {
+    /// The features of the node's cluster. They rise with the node's copy of the catalog, so they have risen
+    /// when `phalanx cluster upgrade` returns.
+    ///
+    /// This needs no quorum. While the catalog is empty, the plan has the level at which the node has joined.
+    pub(crate) fn follow_features_of(&self, node: &RunningNode) -> Features {
+        let features = Features::at(node.state().identity.plan.level);
+        let catalog = Arc::clone(node.state().catalog());
+        let level = catalog.group.read(|machine| Some(machine.catalog_state()?.level()));
+        features.raise(level.unwrap_or_default());
+        let followed = features.clone();
+        self.spawn(async move {
+            let complete = catalog.wait_until(|machine| {
+                followed.raise(machine.catalog_state()?.level());
+                followed.is_complete().then_some(())
+            });
+            complete.await;
+        });
+        features
+    }
+}

@@ -1,0 +1,142 @@
+//! What the cluster can do, that is, whether all nodes understand what a gateway is about to store.
+
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use phalanx_client::{Client, Error};
+use phalanx_levels::{Feature, LEVEL};
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep};
+
+/// The pause between two reads of the level. After `phalanx cluster upgrade` has raised the level, it waits
+/// two heartbeats of 100 ms. Nodes need one of them, so a read falls into the other.
+const READ_PAUSE: Duration = Duration::from_millis(50);
+/// Longest wait for a node that does not know its cluster yet.
+const FOUNDING_WAIT_MAX: Duration = Duration::from_secs(10);
+
+/// The features of a cluster. The level is known from the start, and never falls. Clones share it.
+///
+/// Whoever starts the gateways keeps it up to date: a node [raises](Self::raise) it when its catalog does,
+/// and any other process [follows](Self::follow) the cluster.
+#[derive(Clone, Debug)]
+pub struct Features(Arc<Shared>);
+
+#[derive(Debug)]
+struct Shared {
+    level: AtomicU32,
+    raised: Notify,
+    is_assumed: bool,
+}
+
+impl Features {
+    /// The features of a cluster that is known to have at least this level.
+    #[must_use]
+    pub fn at(level: u32) -> Self {
+        Self::new(level, false)
+    }
+
+    /// All features, as a cluster has them that this version has founded.
+    #[must_use]
+    pub fn newest() -> Self {
+        Self::at(LEVEL)
+    }
+
+    /// Asks the cluster. The client must be allowed to observe it.
+    ///
+    /// # Errors
+    /// The status cannot be read, or the node does not get to know its cluster in time.
+    pub fn read(client: &Client) -> BoxFuture<'_, Result<Self, Error>> {
+        Box::pin(async move {
+            let deadline = Instant::now() + FOUNDING_WAIT_MAX;
+            while Instant::now() < deadline {
+                if let Some(level) = read_level(client).await? {
+                    return Ok(Self::at(level));
+                }
+                sleep(READ_PAUSE).await;
+            }
+            Err(Error::Unavailable { message: "the node does not know its cluster yet".to_owned() })
+        })
+    }
+
+    /// Like [`Self::read`], for an import in a user's name. Whoever manages only a namespace may not ask, and
+    /// is given all features: the cluster still refuses settings that it lacks.
+    ///
+    /// # Errors
+    /// Those of [`Self::read`], except for a denial.
+    pub async fn read_or_assume(client: &Client) -> Result<Self, Error> {
+        match Self::read(client).await {
+            Err(Error::Denied { .. }) => Ok(Self::new(LEVEL, true)),
+            outcome => outcome,
+        }
+    }
+
+    fn new(level: u32, is_assumed: bool) -> Self {
+        Self(Arc::new(Shared { level: AtomicU32::new(level), raised: Notify::new(), is_assumed }))
+    }
+
+    /// Whether the cluster has this feature.
+    #[inline]
+    #[must_use]
+    pub fn has(&self, feature: Feature) -> bool {
+        feature.is_in(self.level())
+    }
+
+    /// Whether [`Self::read_or_assume`] was denied the level.
+    #[must_use]
+    pub fn is_assumed(&self) -> bool {
+        self.0.is_assumed
+    }
+
+    /// Waits until the cluster has this feature.
+    pub async fn wait_for(&self, feature: Feature) {
+        loop {
+            // The waiter exists before the check, so that it misses no rise.
+            let raised = self.0.raised.notified();
+            if self.has(feature) {
+                return;
+            }
+            raised.await;
+        }
+    }
+
+    /// Takes note that the cluster has at least this level.
+    pub fn raise(&self, level: u32) {
+        if self.0.level.fetch_max(level, Ordering::Relaxed) < level {
+            self.0.raised.notify_waiters();
+        }
+    }
+
+    /// Whether the cluster has all features that this version knows, so that no rise matters any more.
+    #[must_use]
+    pub fn is_complete(&self) -> bool {
+        self.level() >= LEVEL
+    }
+
+    /// Reads the level again and again, over any errors, until it [is complete](Self::is_complete).
+    pub fn follow(self, client: Client) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            while !self.is_complete() {
+                sleep(READ_PAUSE).await;
+                if let Ok(Some(level)) = read_level(&client).await {
+                    self.raise(level);
+                }
+            }
+        })
+    }
+
+    #[inline]
+    fn level(&self) -> u32 {
+        self.0.level.load(Ordering::Relaxed)
+    }
+}
+
+/// `None`: the node does not know its cluster yet. It then reports level 1, and no groups in its catalog.
+async fn read_level(client: &Client) -> Result<Option<u32>, Error> {
+    let status = client.admin().status().await?;
+    Ok((status.feature_level > 1 || !status.placements.is_empty()).then_some(status.feature_level))
+}
