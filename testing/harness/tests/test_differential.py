@@ -1,9 +1,11 @@
 """The core of the differential tests, on queues in memory with planted faults."""
 
 import itertools
+import re
 import threading
 from contextlib import contextmanager
 from dataclasses import replace
+from types import SimpleNamespace
 
 import pytest
 from phalanx_harness.differential import (
@@ -24,6 +26,7 @@ from phalanx_harness.differential import (
     parse_program,
     replay,
     search,
+    survey,
 )
 from phalanx_harness.differential.options import VARIABLES
 
@@ -204,9 +207,55 @@ def test_the_environment_selects_seeds_and_a_seed_gives_one_program(monkeypatch)
     assert first.groups()[0].labels == ["seed 7"]
 
 
+def test_a_number_of_programs_begins_at_the_same_seed_each_time(capsys):
+    search(judge(Queue), OPTIONS)
+    assert capsys.readouterr().out.startswith("Seeds 1 to 20.")
+
+
+def test_a_search_for_a_time_begins_programs_until_it_is_over(monkeypatch):
+    drawn = []
+
+    def one_a_second(random):
+        drawn.append(random)
+        return generate(random)
+
+    monkeypatch.setattr(survey, "time", SimpleNamespace(monotonic=lambda: len(drawn), sleep=lambda _: None))
+    monkeypatch.setenv("DIFFERENTIAL_SECONDS", "30")
+    assert search(replace(judge(Queue), generate=one_a_second), OPTIONS).counts == {"equal": 30}
+
+
+def test_a_search_for_a_time_prints_a_fresh_seed_that_repeats_it(capsys):
+    def first_number(**options):
+        """Returns the printed seed, and what the first program drew."""
+        numbers = []
+
+        def draw(random):
+            numbers.append(random.random())
+            return [Step("peek")]
+
+        search(replace(judge(Queue), generate=draw), replace(OPTIONS, **options)).check()
+        return int(re.match(r"Seeds (?:from )?(\d+)", capsys.readouterr().out)[1]), numbers[0]
+
+    seed, number = first_number(seconds=1e-9)
+    assert first_number(seconds=1e-9)[0] != seed
+    assert first_number(seed=seed, programs=1) == first_number(seed=seed, seconds=1e-9) == (seed, number)
+
+
+def test_a_saved_program_replaces_no_other_of_its_signature(tmp_path, capsys):
+    for body in 1, 2, 2:
+        program = [Step("send", body, urgent=True), Step("peek")]
+        faulty = replace(judge(LosesUrgent), generate=lambda _, program=program: program)
+        search(faulty, replace(OPTIONS, seconds=1e-9, save=tmp_path))
+    printed = capsys.readouterr().out
+    assert all(f"Saved {file}." in printed for file in tmp_path.iterdir())
+    assert replay(judge(LosesUrgent), tmp_path).counts == {"failed": 2}
+
+
 def test_a_run_that_would_test_nothing_is_rejected(tmp_path):
     with pytest.raises(ValueError, match="positive"):
         Options(programs=0)
+    with pytest.raises(ValueError, match="positive"):
+        Options(seconds=0)
     with pytest.raises(ValueError, match="no programs"):
         replay(judge(Queue), tmp_path)
     (tmp_path / "empty.txt").write_text("# Nothing.\n")

@@ -9,6 +9,7 @@ from typing import Any, Self
 #: The options that `DIFFERENTIAL_` and their name in capitals sets, with their parsers.
 VARIABLES: dict[str, Callable[[str], Any]] = {
     "programs": int,
+    "seconds": float,
     "seed": int,
     "jobs": int,
     "starts_per_s": float,
@@ -23,8 +24,10 @@ VARIABLES: dict[str, Callable[[str], Any]] = {
 @dataclass(frozen=True)
 class Options:
     programs: int = 100
-    #: The first seed.
-    seed: int = 1
+    #: In place of a number of programs: for so long, new ones begin.
+    seconds: float | None = None
+    #: The first seed. By default it is 1 for a number of programs, and a fresh one for a time.
+    seed: int | None = None
     #: Programs at a time, each on a thread.
     jobs: int = 32
     #: Without a limit, all jobs would create their objects at once, and disturb each other's timing.
@@ -42,8 +45,8 @@ class Options:
     inconclusive_percent_max: float = 5
 
     def __post_init__(self) -> None:
-        for name in "programs", "jobs", "starts_per_s":
-            if getattr(self, name) <= 0:
+        for name in "programs", "seconds", "jobs", "starts_per_s":
+            if (value := getattr(self, name)) is not None and not value > 0:
                 raise ValueError(f"the option {name} must be positive")
 
     def with_environment(self) -> Self:

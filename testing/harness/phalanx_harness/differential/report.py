@@ -68,11 +68,18 @@ class Report:
     def groups(self) -> list[Group]:
         return sorted(self.findings.values(), key=lambda group: -len(group.labels))
 
-    def save(self, folder: Path) -> None:
-        folder.mkdir(parents=True, exist_ok=True)
+    def save(self, folder: Path) -> list[Path]:
+        """Writes the shortest program of each signature, and returns the files."""
+        files = []
         for signature, group in self.findings.items():
             stem = "-".join(re.findall("[a-z0-9]+", signature.lower()))[:FILE_STEM_CHARACTERS_MAX]
-            (folder / f"{stem}-{zlib.crc32(signature.encode()):08x}.txt").write_text(str(group))
+            # The steps are part of the name, or a later finding would replace the test of an earlier one.
+            checksum = zlib.crc32((signature + format_program(group.shortest.program)).encode())
+            file = folder / f"{stem}-{checksum:08x}.txt"
+            folder.mkdir(parents=True, exist_ok=True)
+            file.write_text(str(group))
+            files.append(file)
+        return files
 
     def summary(self) -> str:
         return (

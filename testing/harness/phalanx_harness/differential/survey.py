@@ -1,5 +1,7 @@
 """Runs many programs at once, each of them exactly once, and then shrinks what they found."""
 
+import itertools
+import secrets
 import time
 from collections.abc import Iterable, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
@@ -17,6 +19,8 @@ from .steps import Step, format_program, parse_program
 
 #: Programs between two lines of progress.
 PROGRESS_PROGRAMS = 500
+#: Fresh first seeds lie below this, so that two searches hardly ever share a program.
+FRESH_SEED_END = 10**12
 
 LabelledPrograms = Iterable[tuple[str, list[Step]]]
 
@@ -24,10 +28,8 @@ LabelledPrograms = Iterable[tuple[str, list[Step]]]
 def search(judge: Judge, defaults: Options = Options()) -> Report:
     """Runs random programs, and prints the report. A test must call its `check`."""
     options = defaults.with_environment()
-    seeds = range(options.seed, options.seed + options.programs)
-    print(f"Seeds {seeds[0]} to {seeds[-1]}. To run one again: DIFFERENTIAL_SEED=N DIFFERENTIAL_PROGRAMS=1")
     # A program runs as it is read from its text, so whatever is printed can be replayed.
-    texts = ((seed, format_program(list(judge.generate(Random(seed))))) for seed in seeds)
+    texts = ((seed, format_program(list(judge.generate(Random(seed))))) for seed in _seeds(options))
     return _survey(judge, ((f"seed {seed}", parse_program(text)) for seed, text in texts), options)
 
 
@@ -39,6 +41,23 @@ def replay(judge: Judge, path: Path, defaults: Options = Options()) -> Report:
     if not files:
         raise ValueError(f"{path} has no programs")
     return _survey(judge, [(file.name, parse_program(file.read_text())) for file in files], options)
+
+
+def _seeds(options: Options) -> Iterator[int]:
+    """Prints the first seed before its program runs, so that even a search that is killed can be repeated."""
+    again = "To run one again: DIFFERENTIAL_SEED=N DIFFERENTIAL_PROGRAMS=1"
+    if options.seconds is None:
+        first = 1 if options.seed is None else options.seed
+        print(f"Seeds {first} to {first + options.programs - 1}. {again}")
+        yield from range(first, first + options.programs)
+        return
+    first = secrets.randbelow(FRESH_SEED_END) if options.seed is None else options.seed
+    print(f"Seeds from {first}, for {options.seconds:g} s. {again}", flush=True)
+    end_s = time.monotonic() + options.seconds
+    for seed in itertools.count(first):
+        yield seed
+        if time.monotonic() >= end_s:
+            return
 
 
 def _survey(judge: Judge, programs: LabelledPrograms, options: Options) -> Report:
@@ -61,7 +80,8 @@ def _survey(judge: Judge, programs: LabelledPrograms, options: Options) -> Repor
             # A long search that is interrupted still shows what it has found.
             print(f"{report}, in {time.monotonic() - began_s:.0f} s")
             if options.save:
-                report.save(options.save)
+                for file in report.save(options.save):
+                    print(f"Saved {file}. To keep it as a test, commit it in the judge's folder `programs`.")
     return report
 
 
