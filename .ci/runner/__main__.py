@@ -3,7 +3,9 @@
   .ci/run           the gate, then the suites that fit before the deadline, nearest to the change first
   .ci/run gate      only the gate
   .ci/run ROW...    these rows, and the rows that they need
-  .ci/run all       every row, without a deadline
+  .ci/run night     every row but those that only a release needs, without a deadline
+  .ci/run all       every row, without a deadline; `release` means the same
+  .ci/run --plan    prints the minutes that a night and a release would take, and runs nothing
 
 The exit status is 1 if a row failed, and 3 if a row that was asked for did not run. Without arguments, only
 the gate counts as asked for.
@@ -20,8 +22,9 @@ from pathlib import Path
 
 from . import cache, durations, history, report
 from .job import Result, Verdict
-from .schedule import Schedule
-from .table import Row, Table, TableError, load
+from .plan import planned_minutes
+from .schedule import Schedule, in_order
+from .table import GROUPS, Row, Table, TableError, load
 
 #: The minute at which suites are given up, if the dependencies were built before the run, and if not.
 WARM_DEADLINE = 38
@@ -37,9 +40,12 @@ EXIT_NOT_RUN = 3
 def parse() -> argparse.Namespace:
     formatter = argparse.RawDescriptionHelpFormatter
     parser = argparse.ArgumentParser(".ci/run", description=__doc__, formatter_class=formatter)
-    parser.add_argument("names", nargs="*", metavar="ROW", help="a row, `gate` or `all`")
+    parser.add_argument("names", nargs="*", metavar="ROW", help="a row, `gate`, `night` or `all`")
     parser.add_argument("--list", action="store_true", help="print the rows, their times and last passes")
-    parser.add_argument("--without", action="append", default=[], metavar="ROW", help="leave it out of `all`")
+    parser.add_argument("--plan", action="store_true", help="print the planned minutes, also of ROW...")
+    parser.add_argument(
+        "--without", action="append", default=[], metavar="ROW", help="leave it out of `night` or `all`"
+    )
     parser.add_argument(
         "--deadline",
         type=float,
@@ -51,19 +57,32 @@ def parse() -> argparse.Namespace:
 
 
 def asked_for(table: Table, names: list[str], without: list[str]) -> list[Row]:
-    if without and names != ["all"]:
-        raise TableError("--without leaves rows out of `all`, and works only with it")
-    groups = {
-        "gate": [row.name for row in table.at_level("gate")],
-        "all": [name for name in table.rows if name not in without],
-    }
+    if without and (len(names) != 1 or GROUPS.get(names[0], "gate") == "gate"):
+        raise TableError("--without leaves rows out of `night` or `all`, and works only with one of them")
+    groups = {word: [row.name for row in table.group(word) if row.name not in without] for word in GROUPS}
     rows = table.select(row for name in names or ["gate"] for row in groups.get(name, [name]))
     for name in without:
         if name not in table.rows:
             raise TableError(f"--without: there is no row {name}")
+        if table.rows[name] not in table.group(names[0]):
+            raise TableError(f"--without: {name} is no row of `{names[0]}`")
         if table.rows[name] in rows:
             raise TableError(f"--without: another row needs {name}, so leave that one out, too")
     return rows
+
+
+def print_plans(table: Table, names: list[str], without: list[str]) -> None:
+    """Without a deadline, a run takes as long as its rows do. So plain `.ci/run` has no plan."""
+    measured = durations.measured()
+    print("Plans for one machine, not measurements of a run:")
+    for words in [names] if names else [["night"], ["release"]]:
+        rows = asked_for(table, words, without)
+        stated = planned_minutes(table, rows, durations.stated(table))
+        line = f"{' '.join(words)}: {len(rows)} rows, {stated:.0f} minutes by the table"
+        if count := sum(row.name in measured for row in rows):
+            expected = planned_minutes(table, rows, durations.expected(table))
+            line += f", {expected:.0f} with the measured times of {count}"
+        print(line)
 
 
 def export_variables(target: Path) -> None:
@@ -108,15 +127,14 @@ def run(table: Table, arguments: argparse.Namespace) -> int:
         if deadline != math.inf:
             # A test that has failed must fail its row before the deadline can stop it.
             os.environ["PYTEST_ADDOPTS"] = "--exitfirst"
-        # The lanes must be empty for a row that runs alone, which costs least at the end.
-        later = sorted(later, key=lambda row: row.alone)
-        schedule.run(table.select(row.name for row in later), deadline)
+        schedule.run(in_order(table, later), deadline)
     except KeyboardInterrupt:
         pass
 
     results = {name: Result(Verdict.NOT_RUN, "left out") for name in arguments.without} | schedule.results
     if not arguments.names:
-        results |= {row.name: Result(Verdict.NOT_RUN, "only by name") for row in table.at_level("all")}
+        by_name = [*table.at_level("night"), *table.at_level("release")]
+        results |= {row.name: Result(Verdict.NOT_RUN, "only by name") for row in by_name}
     results = {row.name: Result(Verdict.NOT_RUN, "interrupted") for row in [*asked, *later]} | results
     report.print_summary(table, results, logs, schedule.minute())
     if any(result.verdict == Verdict.FAILED for result in results.values()):
@@ -145,6 +163,9 @@ def main() -> int:
         table = load(Path(".ci/suites.toml"))
         if arguments.list:
             report.print_rows(table, durations.measured(), history.passes())
+            return 0
+        if arguments.plan:
+            print_plans(table, arguments.names, arguments.without)
             return 0
         return run(table, arguments)
     except TableError as error:

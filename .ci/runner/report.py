@@ -35,12 +35,12 @@ def print_result(row: Row, result: Result, logs: Path) -> None:
 def print_summary(table: Table, results: dict[str, Result], logs: Path, minutes: float) -> None:
     failed = [name for name, result in results.items() if result.verdict == Verdict.FAILED]
     width = max(map(len, table.rows))
-    print(f"\n{'row':{width}}  level  minutes    CPU  result")
+    print(f"\n{'row':{width}}  level    minutes    CPU  result")
     for name, row in table.rows.items():
         if result := results.get(name):
             times = f"{result.seconds / 60:7.1f} {result.cpu_seconds / 60:6.1f}" if result.seconds else ""
             reason = f": {result.reason}" if result.reason else ""
-            print(f"{name:{width}}  {row.level:5}  {times:14}  {result.verdict.value}{reason}")
+            print(f"{name:{width}}  {row.level:7}  {times:14}  {result.verdict.value}{reason}")
     # A viewer that shortens the output keeps its end, so the causes follow the long table.
     for name in failed:
         print(f"=== the end of {logs / name}.log", *output_of(name, logs)[-SHOWN_LINES:], sep="\n")
@@ -54,9 +54,9 @@ def print_summary(table: Table, results: dict[str, Result], logs: Path, minutes:
 
 def print_rows(table: Table, measured: dict[str, float], passes: dict[str, list[str]]) -> None:
     width = max(map(len, table.rows))
-    print(f"{'row':{width}}  level  minutes  measured  limit  passed at  needs")
+    print(f"{'row':{width}}  level    minutes  measured  limit  passed at  needs")
     for name, row in table.rows.items():
         took = f"{measured[name]:.1f}" if name in measured else ""
         times = f"{row.minutes:7g}  {took:>8}  {row.hung_minutes():5g}"
         commit = passes.get(name, [""])[-1][:8]
-        print(f"{name:{width}}  {row.level:5}  {times}  {commit:9}  {' '.join(row.needs)}".rstrip())
+        print(f"{name:{width}}  {row.level:7}  {times}  {commit:9}  {' '.join(row.needs)}".rstrip())

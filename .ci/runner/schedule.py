@@ -28,6 +28,22 @@ def succeeds(command: str) -> bool:
     return probe.returncode == 0
 
 
+def in_order(table: Table, rows: list[Row]) -> list[Row]:
+    """The lanes must be empty for a row that runs alone, which costs least at the end."""
+    return table.select(row.name for row in sorted(rows, key=lambda row: row.alone))
+
+
+def next_to_start(waiting: list[Row], running: list[Row]) -> Row | None:
+    """The first row whose needs have ended, if there is room for it."""
+    unfinished = {row.name for row in [*waiting, *running]}
+    row = next((row for row in waiting if unfinished.isdisjoint(row.needs)), None)
+    if row is None:
+        return None
+    lanes = 1 if any(one.alone for one in [row, *running]) else LANES
+    # Later rows must not take the lanes that this one waits for.
+    return row if len(running) < lanes else None
+
+
 class Schedule:
     def __init__(
         self, table: Table, minutes: dict[str, float], logs: Path, on_result: Callable[[Row, Result], None]
@@ -82,20 +98,18 @@ class Schedule:
             self._finish(job.row, result)
 
     def _start(self, waiting: list[Row], deadline: float) -> None:
+        # A row waits behind those that it needs, so one pass also removes all that depend on a removed one.
         for row in list(waiting):
             if reason := self._obstacle(row, deadline):
                 waiting.remove(row)
                 self._finish(row, Result(Verdict.NOT_RUN, reason))
-            elif all(need in self.results for need in row.needs if need in self._table.rows):
-                if not self._has_room(row):
-                    # Later rows must not take the lanes that this one waits for.
-                    return
-                waiting.remove(row)
-                lane = min(set(range(LANES)) - set(self._lanes))
-                first_port = LANE_PORT_FIRST + lane * LANE_PORTS
-                variables = {"FREE_PORT_RANGE": f"{first_port}-{first_port + LANE_PORTS - 1}"}
-                print(f"=== {row.name} begins at minute {self.minute():.1f}", flush=True)
-                self._lanes[lane] = Job(row, self._logs / f"{row.name}.log", variables)
+        while ready := next_to_start(waiting, [job.row for job in self._lanes.values()]):
+            waiting.remove(ready)
+            lane = min(set(range(LANES)) - set(self._lanes))
+            first_port = LANE_PORT_FIRST + lane * LANE_PORTS
+            variables = {"FREE_PORT_RANGE": f"{first_port}-{first_port + LANE_PORTS - 1}"}
+            print(f"=== {ready.name} begins at minute {self.minute():.1f}", flush=True)
+            self._lanes[lane] = Job(ready, self._logs / f"{ready.name}.log", variables)
 
     def _obstacle(self, row: Row, deadline: float) -> str | None:
         """The reason why a row will not run, if there is one."""
@@ -109,11 +123,6 @@ class Schedule:
         if self.minute() + expected_minutes > deadline:
             return "no time before the deadline"
         return None
-
-    def _has_room(self, row: Row) -> bool:
-        if row.alone or any(job.row.alone for job in self._lanes.values()):
-            return not self._lanes
-        return len(self._lanes) < LANES
 
     def _finish(self, row: Row, result: Result) -> None:
         self.results[row.name] = result

@@ -7,7 +7,9 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 from pathlib import Path
 
-LEVELS = ("gate", "suite", "all")
+LEVELS = ("gate", "suite", "night", "release")
+#: The words of the command line that stand for a level together with those below it.
+GROUPS = {"gate": "gate", "night": "night", "release": "release", "all": LEVELS[-1]}
 #: Unless it has a limit, a row counts as hung after so many times its minutes, but not before the minimum.
 HUNG_FACTOR = 6
 HUNG_MINUTES_MIN = 15
@@ -55,6 +57,10 @@ class Table:
     def at_level(self, level: str) -> list[Row]:
         return [row for row in self.rows.values() if row.level == level]
 
+    def group(self, word: str) -> list[Row]:
+        levels = LEVELS[: LEVELS.index(GROUPS[word]) + 1]
+        return [row for row in self.rows.values() if row.level in levels]
+
 
 def load(path: Path) -> Table:
     rows: dict[str, Row] = {}
@@ -68,6 +74,8 @@ def load(path: Path) -> Table:
             row = Row(name, **fields)
         except TypeError as error:
             raise TableError(f"row {name}: {error}") from error
+        if name in GROUPS:
+            raise TableError(f"row {name}: on the command line, this name stands for a level")
         if row.level not in LEVELS:
             raise TableError(f"row {name}: the level must be one of {', '.join(LEVELS)}")
         if not all(isinstance(value, int | float) for value in (row.minutes, row.limit or 0)):

@@ -54,7 +54,7 @@ class Checkout:
     def finish(self, process):
         """Returns the exit status, and the result of each row in the final table."""
         self.output = process.communicate(timeout=TIMEOUT_S)[0]
-        results = re.findall(r"^(\S+) +(?:gate|suite|all) [ \d.]+(\S.*)$", self.output, re.M)
+        results = re.findall(r"^(\S+) +(?:gate|suite|night|release) [ \d.]+(\S.*)$", self.output, re.M)
         return process.returncode, dict(results)
 
     def run(self, *words):
@@ -83,6 +83,13 @@ def checkout(tmp_path):
 
 
 @pytest.fixture
+def levels(checkout):
+    for name, level in {"lint": "gate", "kafka": "suite", "search": "night", "packages": "release"}.items():
+        checkout.row(name, level)
+    return checkout
+
+
+@pytest.fixture
 def ci(checkout):
     checkout.environment["CI"] = "true"
     for name in ("Cargo.lock", "Cargo.toml", "rust-toolchain.toml", ".cargo/config.toml"):
@@ -93,17 +100,65 @@ def ci(checkout):
 @pytest.mark.parametrize(
     "words, expected",
     [
-        ([], {"lint": "ok", "kafka": "ok", "packages": "NOT RUN: only by name"}),
-        (["gate"], {"lint": "ok"}),
-        (["kafka"], {"kafka": "ok"}),
-        (["all"], {"lint": "ok", "kafka": "ok", "packages": "ok"}),
+        (["gate"], ["lint"]),
+        (["kafka"], ["kafka"]),
+        (["night"], ["lint", "kafka", "search"]),
+        (["night", "packages"], ["lint", "kafka", "search", "packages"]),
+        (["release"], ["lint", "kafka", "search", "packages"]),
+        (["all"], ["lint", "kafka", "search", "packages"]),
     ],
 )
-def test_each_level_runs_its_rows(checkout, words, expected):
-    checkout.row("lint", "gate")
-    checkout.row("kafka", "suite")
-    checkout.row("packages", "all")
-    assert checkout.run(*words) == (0, expected)
+def test_each_level_runs_its_rows(levels, words, expected):
+    assert levels.run(*words) == (0, dict.fromkeys(expected, "ok"))
+
+
+def test_without_arguments_the_higher_levels_are_listed_as_not_run(levels):
+    by_name = dict.fromkeys(["search", "packages"], "NOT RUN: only by name")
+    assert levels.run() == (0, {"lint": "ok", "kafka": "ok"} | by_name)
+
+
+def test_a_row_cannot_have_the_name_of_a_level(checkout):
+    checkout.row("night", "suite")
+    assert checkout.run() == (2, {})
+    assert "stands for a level" in checkout.output
+
+
+def test_a_night_cannot_need_a_row_of_a_release(levels):
+    levels.row("upgrade", "night", more="needs = ['packages']")
+    assert levels.run("night") == (2, {})
+    assert "has a higher level" in levels.output
+
+
+@pytest.mark.parametrize(
+    "rows, minutes",
+    [
+        # The fourth row takes the first lane that is free.
+        ([("suite", 5, ""), ("suite", 3, ""), ("suite", 4, ""), ("suite", 4, "")], 7),
+        ([("suite", 5, ""), ("suite", 3, "needs = ['r0', 'shell']"), ("suite", 7, "")], 8),
+        ([("suite", 2, "alone = true"), ("suite", 3, ""), ("night", 4, ""), ("suite", 1, "alone = true")], 7),
+        # Nothing else begins before the gate has ended.
+        ([("suite", 3, ""), ("gate", 5, ""), ("gate", 1, "")], 8),
+        # The plan is for a machine that lacks nothing.
+        ([("night", 5, "needs = ['quantum-computer']"), ("suite", 0, "")], 5),
+    ],
+)
+def test_a_plan_follows_the_rules_of_the_schedule_and_runs_nothing(checkout, rows, minutes):
+    for number, (level, row_minutes, more) in enumerate(rows):
+        checkout.row(f"r{number}", level, minutes=row_minutes, more=more)
+    assert checkout.run("--plan", "night") == (0, {})
+    assert f"night: {len(rows)} rows, {minutes} minutes by the table\n" in checkout.output
+    assert not (checkout.folder / "target").exists()
+
+
+def test_the_plans_of_a_night_and_a_release_also_use_measured_times(checkout):
+    checkout.row("kafka", "suite", minutes=5)
+    checkout.row("packages", "release", minutes=20, more="needs = ['kafka']")
+    checkout.measure("packages", 10)
+    checkout.run("--plan")
+    assert checkout.output.splitlines()[1:] == [
+        "night: 1 rows, 5 minutes by the table",
+        "release: 2 rows, 25 minutes by the table, 15 with the measured times of 1",
+    ]
 
 
 @pytest.mark.parametrize("command", ["exit 2", "exit 3", "false; true", "false | true", "echo $UNSET"])
@@ -121,14 +176,29 @@ def test_a_row_does_not_run_after_the_row_that_it_needs_has_failed(checkout):
     assert checkout.run("kafka") == (1, {"build": "FAILED: exit status 1", "kafka": "NOT RUN: needs build"})
 
 
+def test_no_row_of_a_chain_runs_after_its_first_has_failed(checkout):
+    checkout.row("build", "night", "false")
+    checkout.row("pack", "night", more="needs = ['build']\nalone = true")
+    checkout.row("install", "release", more="needs = ['pack']")
+    status, results = checkout.run("all")
+    assert (status, results["pack"], results["install"]) == (1, "NOT RUN: needs build", "NOT RUN: needs pack")
+
+
 def test_a_row_begins_after_the_row_that_it_needs_has_ended(checkout):
-    checkout.row("build", "all", "sleep 0.5; touch target/built")
-    checkout.row("packages", "all", "test -e target/built", more="needs = ['build', 'shell']")
+    checkout.row("build", "release", "sleep 0.5; touch target/built")
+    checkout.row("packages", "release", "test -e target/built", more="needs = ['build', 'shell']")
     assert checkout.run("packages") == (0, {"build": "ok", "packages": "ok"})
 
 
 @pytest.mark.parametrize(
-    "level, words, status", [("suite", [], 0), ("suite", ["odd"], 3), ("all", ["all"], 3), ("gate", [], 3)]
+    "level, words, status",
+    [
+        ("suite", [], 0),
+        ("suite", ["odd"], 3),
+        ("night", ["night"], 3),
+        ("release", ["all"], 3),
+        ("gate", [], 3),
+    ],
 )
 def test_what_the_machine_cannot_run_is_never_a_pass(checkout, level, words, status):
     checkout.row("odd", level, more="needs = ['quantum-computer']")
@@ -208,21 +278,23 @@ def test_a_suite_leaves_no_temporary_files(checkout):
 
 
 def test_a_row_that_is_left_out_of_all_is_listed(checkout):
-    checkout.row("kubernetes", "all", "false")
+    checkout.row("kubernetes", "release", "false")
     assert checkout.run("all", "--without", "kubernetes") == (0, {"kubernetes": "NOT RUN: left out"})
 
 
 @pytest.mark.parametrize(
     "words, message",
     [
-        (["--without", "packages"], "works only with it"),
+        (["--without", "packages"], "works only with one of them"),
+        (["gate", "--without", "packages"], "works only with one of them"),
+        (["night", "--without", "packages"], "packages is no row of `night`"),
         (["all", "--without", "pakages"], "there is no row pakages"),
         (["all", "--without", "build"], "another row needs build"),
     ],
 )
 def test_leaving_out_a_row_is_refused_where_it_would_have_no_effect(checkout, words, message):
-    checkout.row("build", "all")
-    checkout.row("packages", "all", more="needs = ['build']")
+    checkout.row("build", "release")
+    checkout.row("packages", "release", more="needs = ['build']")
     assert checkout.run(*words) == (2, {})
     assert message in checkout.output
 

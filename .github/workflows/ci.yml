@@ -1,11 +1,22 @@
-# The gate for each pull request, and every check each night: docs/internals/testing.md.
+# The gate for each pull request, `night` each night, and `release` each week and for a tag:
+# docs/internals/testing.md.
 name: ci
 
 on:
   pull_request:
   schedule:
     - cron: "17 2 * * *"
+    - cron: "17 12 * * 6"
   workflow_dispatch:
+    inputs:
+      level:
+        type: choice
+        options: [night, release]
+  workflow_call:
+    inputs:
+      level:
+        type: string
+        required: true
 
 permissions:
   contents: read
@@ -29,10 +40,12 @@ jobs:
       - run: rustup toolchain install
       - run: .ci/run gate
 
-  all:
+  rows:
     if: github.event_name != 'pull_request'
     runs-on: ubuntu-24.04
     timeout-minutes: 360
+    env:
+      LEVEL: ${{ inputs.level || (github.event.schedule == '17 12 * * 6' && 'release' || 'night') }}
     steps:
       - uses: actions/checkout@v5
         with:
@@ -57,7 +70,16 @@ jobs:
           sudo apt-get install --yes --no-install-recommends debian-archive-keyring
       # Some rows install Debian packages, or make namespaces and mounts, so the run is root's. A hosted
       # runner has no cgroup v1, which Kubernetes needs here. Any other row that does not run fails the job.
-      - name: Run all rows
+      - name: Run the rows
         run: |
           git config --global --add safe.directory '*'
-          sudo --preserve-env env "PATH=$PATH" .ci/run all --without kubernetes
+          words=("$LEVEL")
+          [ "$LEVEL" = night ] || words+=(--without kubernetes)
+          sudo --preserve-env env "PATH=$PATH" .ci/run "${words[@]}"
+      - name: Keep the programs that differ
+        if: failure()
+        uses: actions/upload-artifact@v6
+        with:
+          name: differences
+          path: target/ci/differences
+          if-no-files-found: ignore

@@ -10,6 +10,12 @@ permissions:
   contents: read
 
 jobs:
+  checks:
+    if: github.ref_type == 'tag'
+    uses: ./.github/workflows/ci.yml
+    with:
+      level: release
+
   packages:
     runs-on: ubuntu-24.04
     timeout-minutes: 240
@@ -62,7 +68,7 @@ jobs:
   # A job of its own, so that no build script of a dependency runs with a token that may write.
   draft:
     if: github.ref_type == 'tag'
-    needs: [packages, source]
+    needs: [checks, packages, source]
     runs-on: ubuntu-24.04
     timeout-minutes: 10
     permissions:
