@@ -3,8 +3,10 @@
 //!
 //! All times here are wall-clock times, so a move or a restore does not shift them.
 
+use crate::command::{QueueKind, QueueSettings};
 use crate::ids::{QueueUid, TimestampMs};
 use crate::limits::OUTBOX_PREFIX;
+use crate::recogniser::{Trait, Traits};
 
 /// Recent ends are those of the current period of this length and of the one before it, ms.
 pub const RECENT_PERIOD_MS: u64 = 300_000;
@@ -15,24 +17,6 @@ pub const DELETED_BOOKS_KEPT_MS: u64 = 86_400_000;
 pub const DELETED_BOOKS_MAX: usize = 4_096;
 /// The name of a sum of deleted queues.
 pub const DELETED_SUM_NAME: &str = "~deleted.others";
-
-/// Gateways keep their own state, or second references to messages, in the queues whose names begin with
-/// these. What is discarded there is no loss of a user, and counts as superseded. Stored sums depend on
-/// this list, so a change needs a feature level.
-const HOUSEKEEPING_PREFIXES: [&str; 7] = [
-    "/snapshot:",
-    "~gateway.amqp.keep-alive.",
-    "~gateway.amqp10.client-ids",
-    "~gateway.amqp10.owner.",
-    "~gateway.kafka.brokers",
-    "~gateway.kafka.coordinator",
-    "~gateway.kafka.stage.",
-];
-/// The prefix of topics that are housekeeping too, although the messages of their subscriptions stand for
-/// records.
-const HOUSEKEEPING_TOPIC_PREFIX: &str = "~gateway.kafka.share.";
-/// The name prefix of a subscription that delivers the backlog of one that SNS is about to delete.
-pub(crate) const SUCCESSOR_PREFIX: &str = "/sns:";
 
 /// Why a message has ended. The values are those of `phalanx.v1.EndReason`. Stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, prost::Enumeration)]
@@ -228,8 +212,10 @@ impl QueueBooks {
 
     /// Counts as withdrawn what an internal queue has discarded although no user has lost a message.
     pub fn relabel_housekeeping(&mut self) {
-        let is_housekeeping = HOUSEKEEPING_PREFIXES.iter().any(|prefix| self.name.starts_with(prefix))
-            || (self.is_topic && self.name.starts_with(HOUSEKEEPING_TOPIC_PREFIX));
+        // The books outlast their queue, and keep only its name and whether it was a topic.
+        let kind = if self.is_topic { QueueKind::Topic } else { QueueKind::Queue };
+        let is_housekeeping =
+            Traits::of(kind, &self.name, &QueueSettings::default()).has(Trait::Housekeeping);
         if !is_housekeeping && !self.name.starts_with(OUTBOX_PREFIX) {
             return;
         }

@@ -22,7 +22,6 @@ pub mod catalog;
 pub mod command;
 pub mod digest;
 mod effects;
-pub mod feature_level;
 #[doc(hidden)]
 pub mod fuzzing;
 pub mod ids;
@@ -33,6 +32,7 @@ pub mod memory_share;
 pub mod parts;
 pub mod promotion;
 mod queue;
+pub mod recogniser;
 pub mod reply;
 pub mod restore;
 pub mod rows;

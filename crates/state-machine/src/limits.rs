@@ -153,15 +153,6 @@ pub const FORWARD_WINDOW_MESSAGES: u64 = 2_048;
 pub const FORWARD_WINDOW_BYTES: u64 = 4 * MIB;
 /// Longest `forward_dedup_by`.
 pub const FORWARD_DEDUP_BY_BYTES_MAX: usize = 256;
-/// After the name of a queue or subscription, this names its own dead-letter queue, if that has
-/// `ignore_groups`. It is deleted with its source, and has its access rules.
-pub const OWN_DEAD_LETTER_SUFFIX: &str = "/$deadletterqueue";
-/// The bindings of the topic with this name are IBM MQ's subscriptions. From feature level 10 on, they feed
-/// whatever queue has the name of their target.
-pub const TOPIC_TREE_NAME: &str = "amqp.topics";
-/// The suffix of the names of SNS's topics. A binding of such a topic that is named after its target is a
-/// subscription from below feature level 9. From level 10 on, it also feeds whatever queue has that name.
-pub const SNS_TOPIC_SUFFIX: &str = ".topic";
 /// Maximum number of messages that bindings transfer in the entry that published them; a leader transfers the
 /// others later.
 pub const TRANSFERS_PER_COMMAND_MAX: usize = 65_536;

@@ -4,10 +4,9 @@
 //! Gateways and forced commands make the same calls as any other program. So the guards apply only to calls
 //! that request them, and the node that the client called checks them before it forwards the call.
 
-use phalanx_proto::FEEDS_ANNOTATION;
 use phalanx_state_machine::catalog::QueueEntry;
-use phalanx_state_machine::command::QueueKind;
 use phalanx_state_machine::limits::GATEWAY_PREFIX;
+use phalanx_state_machine::recogniser::TOPIC_TREE_NAME;
 use tonic::Status;
 
 use super::authorize::{self, Rule, Target};
@@ -31,19 +30,13 @@ const GUARDED_RULES: [Rule; 14] = [
     authorize::PUT_RECORD,
     authorize::DELETE_RECORD,
 ];
-/// The topic whose routing keys are the topic strings of AMQP 1.0 and IBM MQ.
-const TOPIC_TREE: &str = "amqp.topics";
 /// The name prefix of a deleted topic whose log is kept for standalone subscriptions.
 const DELETED_PREFIX: &str = "~deleted.";
-const PARTITION_ANNOTATION: &str = "kafka.topic-id";
-const SNAPSHOT_ANNOTATION: &str = "pubsub.snapshot";
-/// Hexadecimal digits in the name of the backlog of an SNS subscription over HTTP.
-const SNS_ID_CHARS: usize = 12;
 
 /// Checks the guards that need only the name of a call's target.
 pub(crate) fn check_call(rule: &Rule, target: &Target<'_>) -> Result<(), Status> {
     let Target::Queue { name, .. } = *target else { return Ok(()) };
-    if name == TOPIC_TREE && [authorize::SEND, authorize::DELETE_TOPIC].contains(rule) {
+    if name == TOPIC_TREE_NAME && [authorize::SEND, authorize::DELETE_TOPIC].contains(rule) {
         return Err(refusal(name, "belongs to a gateway, whose clients depend on it"));
     }
     if name.starts_with(DELETED_PREFIX) && *rule == authorize::DELETE_TOPIC {
@@ -67,23 +60,8 @@ pub(crate) fn check_not_internal(name: &str) -> Result<(), Status> {
 
 /// Rejects the deletion of one part of an object that a gateway's clients have created.
 pub(crate) fn check_deletion(entry: &QueueEntry) -> Result<(), Status> {
-    let has = |key: &str| entry.annotations.contains_key(key);
-    let part = match entry.kind() {
-        QueueKind::Topic if has(PARTITION_ANNOTATION) => "a partition of a Kafka topic",
-        QueueKind::Subscription if has(SNAPSHOT_ANNOTATION) => "the backlog of a Pub/Sub snapshot",
-        QueueKind::Subscription if is_sns_backlog(&entry.name, has(FEEDS_ANNOTATION)) => {
-            "the backlog of an SNS subscription"
-        }
-        _ => return Ok(()),
-    };
+    let Some(part) = entry.origin().part_of_object else { return Ok(()) };
     Err(refusal(&entry.name, &format!("is {part}, and is deleted with it")))
-}
-
-fn is_sns_backlog(name: &str, feeds_queue: bool) -> bool {
-    let Some((_, own)) = name.rsplit_once(".topic/") else { return false };
-    let (label, id) = own.rsplit_once('-').unwrap_or(("", own));
-    id.bytes().all(|digit| digit.is_ascii_hexdigit())
-        && (feeds_queue || (matches!(label, "http" | "https") && id.len() == SNS_ID_CHARS))
 }
 
 fn refusal(name: &str, why: &str) -> Status {
@@ -92,7 +70,16 @@ fn refusal(name: &str, why: &str) -> Status {
 
 #[cfg(test)]
 mod tests {
+    use phalanx_proto::FEEDS_ANNOTATION;
+    use phalanx_state_machine::command::QueueKind;
+
     use super::*;
+
+    fn is_sns_backlog(name: &str, feeds_queue: bool) -> bool {
+        let annotations = feeds_queue.then(|| (FEEDS_ANNOTATION.to_owned(), "".into())).into_iter().collect();
+        let kind = QueueKind::Subscription.into();
+        check_deletion(&QueueEntry { name: name.into(), kind, annotations, ..QueueEntry::default() }).is_err()
+    }
 
     #[test]
     fn a_subscription_that_a_user_has_added_to_an_sns_topic_is_no_backlog() {

@@ -5,12 +5,13 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use phalanx_levels::Feature;
 use phalanx_proto::queue_stats::{QueueSymptoms, fullness};
 use phalanx_proto::v1;
 use phalanx_state_machine::catalog::QueueState;
 use phalanx_state_machine::command::QueueKind;
-use phalanx_state_machine::feature_level::{is_deferral_normal, redrive_leaves_deferred};
 use phalanx_state_machine::ids::{QueueUid, RaftGroupId, TimestampMs};
+use phalanx_state_machine::limits::GATEWAY_PREFIX;
 use phalanx_state_machine::limits::SOURCES_MAX;
 use phalanx_state_machine::machine::QueueActivity;
 
@@ -225,9 +226,10 @@ impl CopiedQueue {
 /// The number of parked messages that are known to be deferrals, not failures. The Service Bus gateway has
 /// never deferred a failed message.
 fn harmless_deferrals(queue: &QueueActivity<'_>, level: u32) -> u64 {
-    if redrive_leaves_deferred(queue.numbers.name, queue.dead_letter, level) {
+    if queue.traits.redrive_leaves_deferred(level) {
         queue.deferred_count
-    } else if is_deferral_normal(queue.numbers.name, level) {
+    } else if Feature::FailedParks.is_in(level) && !queue.numbers.name.starts_with(GATEWAY_PREFIX) {
+        // Gateways also defer what has failed: below that feature level, and in their own queues.
         queue.deferred_count - queue.old_deferral_count
     } else {
         0

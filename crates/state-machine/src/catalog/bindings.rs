@@ -8,7 +8,8 @@ use phalanx_levels::Feature;
 use super::{Catalog, QueueEntry, QueueState};
 use crate::command::{CreateQueue, QueueKind};
 use crate::ids::QueueUid;
-use crate::limits::{HOPS_MAX, INBOXES_MAX, SNS_TOPIC_SUFFIX, TOPIC_TREE_NAME};
+use crate::limits::{HOPS_MAX, INBOXES_MAX};
+use crate::recogniser::is_binding_by_name;
 use crate::reply::Rejection;
 
 /// A direction along the bindings.
@@ -79,10 +80,8 @@ impl Catalog {
     #[must_use]
     pub fn feeds_by_name(&self, binding: &QueueEntry) -> bool {
         let Some(topic) = topic_of(binding).and_then(|uid| self.queue(uid)) else { return false };
-        let is_of_sns = topic.name.ends_with(SNS_TOPIC_SUFFIX)
-            && binding.name == format!("{}/{}", topic.name, binding.target);
         // With `keep_scheduled`, a binding has staged its messages for one uid.
-        (is_of_sns || topic.name == TOPIC_TREE_NAME) && !topic.settings.keep_scheduled
+        is_binding_by_name(topic, binding) && !topic.settings.keep_scheduled
     }
 
     /// Gives a queue those bindings that feed by name and fed an earlier queue of its name, with their

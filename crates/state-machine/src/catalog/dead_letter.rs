@@ -8,8 +8,9 @@ use super::standalone::is_standalone_name;
 use super::{Catalog, QueueEntry, QueueState};
 use crate::command::{QueueKind, QueueSettings};
 use crate::ids::QueueUid;
-use crate::limits::{DRAINING_PREFIX, OWN_DEAD_LETTER_SUFFIX};
+use crate::limits::DRAINING_PREFIX;
 use crate::parts::Part;
+use crate::recogniser::{OWN_DEAD_LETTER_SUFFIX, Trait};
 use crate::reply::Rejection;
 
 /// Namespace, name of the target, and the queue or subscription whose dead letters go to whatever has it.
@@ -24,13 +25,9 @@ impl QueueEntry {
         (follows && !target.is_empty()).then(|| (self.namespace.clone(), target.clone(), self.uid))
     }
 
-    /// Whether this is another queue's own dead-letter queue. The name alone does not tell, because any queue
-    /// could have such a name before feature level 9. `ignore_groups` came with that level, and is fixed at
-    /// creation.
+    /// Whether this is another queue's own dead-letter queue.
     pub(super) fn is_own_dead_letter_queue(&self) -> bool {
-        self.kind() == QueueKind::Queue
-            && self.settings.ignore_groups
-            && self.name.ends_with(OWN_DEAD_LETTER_SUFFIX)
+        self.traits().has(Trait::OwnDeadLetterQueue)
     }
 
     pub(super) fn is_namesake(&self) -> bool {

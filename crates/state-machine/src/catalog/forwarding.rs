@@ -3,13 +3,9 @@
 
 use phalanx_levels::Feature;
 
-use super::upgrade_filters::JMS_ANNOTATION;
 use super::{Catalog, QueueEntry};
 use crate::ids::QueueUid;
-
-/// The suffix for a JMS subscription's *feed*: the subscription that brings it the messages of a second
-/// topic.
-const FEED_SUFFIX: &str = ".feed";
+use crate::recogniser::feed_name;
 
 /// Namespace, name of the target, and the queue or subscription that forwards to it.
 pub(super) type Forwarding = (String, String, QueueUid);
@@ -31,17 +27,15 @@ impl Catalog {
         target.filter(|target| !target.settings.refuses_forwarded).map_or(0, |target| target.uid)
     }
 
-    /// The feed of a subscription, which is deleted with it.
+    /// The *feed* of a subscription, which brings it the messages of a second topic, and is deleted with it.
     pub(super) fn feed_of(&self, uid: QueueUid) -> Option<&QueueEntry> {
         let row = self.queue(uid).filter(|row| self.can_be_fed(row))?;
-        let feed = self.lookup(&row.namespace, &format!("{}{FEED_SUFFIX}", row.name))?;
+        let feed = self.lookup(&row.namespace, &feed_name(&row.name))?;
         (feed.settings.forward_to == row.name && !feed.is_deleted()).then_some(feed)
     }
 
     fn can_be_fed(&self, row: &QueueEntry) -> bool {
-        Feature::NamedTargets.is_in(self.level())
-            && row.is_standalone()
-            && row.annotations.contains_key(JMS_ANNOTATION)
+        Feature::NamedTargets.is_in(self.level()) && row.origin().may_have_feed
     }
 
     /// Updates all that forward to a name, after a queue or topic got it or gave it up.

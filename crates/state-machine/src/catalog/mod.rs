@@ -13,7 +13,6 @@ mod annotations;
 mod arrivals;
 mod bindings;
 mod bootstrap;
-pub mod client_names;
 mod confirm_queue;
 mod create_queue;
 mod dead_letter;
@@ -24,6 +23,7 @@ mod forwarding;
 mod load;
 mod members;
 mod moves;
+mod name_digests;
 pub mod names;
 mod namespace;
 mod owners;
@@ -42,7 +42,6 @@ mod subscriptions;
 mod unknown_settings;
 mod update_queue;
 mod upgrade;
-mod upgrade_filters;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -56,6 +55,7 @@ use crate::wall_clock::WallClock;
 
 pub use arrivals::Arrival;
 pub use draining::Draining;
+pub use name_digests::NameDigests;
 use namespace::Namespace;
 use phalanx_levels::Feature;
 pub use policies::{PolicyShare, check_policy};
@@ -305,7 +305,7 @@ pub struct Catalog {
     namesakes: BTreeSet<QueueUid>,
     namesakes_digest: u64,
     /// Digests of all names. Derived from `queues`.
-    name_digests: client_names::NameDigests,
+    name_digests: NameDigests,
     /// The standalone subscriptions, by topic. Derived from `queues`.
     standalone: standalone::StandaloneIndex,
     /// Sum of the hashes of all rows. Derived from the rows.

@@ -48,16 +48,7 @@ impl Catalog {
             return Err(Rejection::Unsupported);
         }
         if command.level > self.level() {
-            if self.level() == Feature::KeyRetention.level() {
-                self.keep_timestamp_limits();
-            }
-            // A second upgrade of the gateways' objects would undo what their users have set since the first.
-            let has_older_objects = !Feature::NamedTargets.is_in(self.level());
-            self.replace_header(&super::rows::HeaderRow { level: command.level, ..self.header() });
-            if has_older_objects {
-                self.exempt_gateway_queues();
-                self.upgrade_gateway_objects(0);
-            }
+            self.upgrade_to(command.level);
         }
         Ok(Reply::Done)
     }

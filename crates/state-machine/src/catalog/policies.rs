@@ -368,14 +368,6 @@ impl Catalog {
         QueueEntry { settings, own_settings: own, policies, version, ..entry }
     }
 
-    /// After the feature level was raised: the queues of gateways lose what policies had given them.
-    pub(super) fn exempt_gateway_queues(&mut self) {
-        let queues = self.queues.values().filter(|entry| entry.name.starts_with(limits::GATEWAY_PREFIX));
-        let exempted: Vec<QueueEntry> =
-            queues.map(|entry| self.with_policies(QueueEntry::clone(entry), &[])).collect();
-        exempted.into_iter().for_each(|entry| self.put_queue(entry));
-    }
-
     /// Checks that the settings of each queue follow from its own and the policies.
     pub(super) fn check_policies(&self) -> Result<(), String> {
         for namespace in self.namespaces.keys() {

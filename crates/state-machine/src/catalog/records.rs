@@ -9,7 +9,6 @@
 //!
 //! Invariant: no version is reused, and the newest one can always be derived from the rows and the header.
 
-mod kafka_topics;
 mod store;
 
 use std::ops::Bound;
@@ -65,7 +64,7 @@ impl RecordRow {
         row.map(|row| Some((version, row))).map_err(|cause| LoadError(format!("row of a record: {cause}")))
     }
 
-    fn check(&self) -> Result<(), String> {
+    pub(super) fn check(&self) -> Result<(), String> {
         names::check("namespace", &self.namespace)?;
         check_name(&self.kind, &self.key)?;
         if self.is_deleted && !self.value.is_empty() {
@@ -181,7 +180,7 @@ impl Catalog {
     }
 
     /// Replaces the row of a record, if it has one, with that of its next change.
-    fn change_record(&mut self, replaced: Option<u64>, row: RecordRow) -> Reply {
+    pub(super) fn change_record(&mut self, replaced: Option<u64>, row: RecordRow) -> Reply {
         let version = self.record_version() + 1;
         if let Some(replaced) = replaced {
             self.set_record(replaced, None);

@@ -10,12 +10,8 @@ use phalanx_levels::Feature;
 
 use super::policies::{SettingFields, fields_of, own_settings_of, settings_from};
 use super::settings::check_fixed;
-use super::upgrade::{SQS_FIFO_SUFFIX, SQS_TENANT_HEADER};
 use super::{Catalog, QueueEntry};
 use crate::command::{Annotations, PutPolicy, QueueKind, QueueSettings, SETTING_RULES, UpdateQueue};
-
-/// The first words of the annotations that gateways write.
-const GATEWAY_WORDS: [&str; 8] = ["amqp", "amqp10", "ibmmq", "kafka", "pubsub", "servicebus", "sns", "sqs"];
 
 impl Catalog {
     /// The settings of an update of `row`, with those of the row that the sender does not know. It knows the
@@ -41,7 +37,7 @@ impl Catalog {
             .is_some_and(|source| source.pattern != update.pattern || source.filter != update.filter);
         let changes_annotations = annotations.is_some_and(|new| *new != row.annotations);
         // The guarantees of a gateway's protocol depend on the later settings, so no guess may clear them.
-        if is_retry || changes_conditions || changes_annotations || is_of_gateway(row) {
+        if is_retry || changes_conditions || changes_annotations || row.origin().is_of_gateway {
             highest = lowest;
         }
         let before = without_derived(&row.settings);
@@ -123,18 +119,6 @@ fn without_derived(settings: &QueueSettings) -> QueueSettings {
         topic_deleted: false,
         ..settings.clone()
     }
-}
-
-/// Whether this row looks like a gateway's. Queues of SQS and partitions of Kafka may have no annotation, so
-/// names and settings count too, and a native row can match.
-fn is_of_gateway(row: &QueueEntry) -> bool {
-    let is_partition = row.kind() == QueueKind::Topic
-        && row.name.rsplit_once('~').is_some_and(|(_, number)| number.parse::<u32>().is_ok());
-    let mut words = row.annotations.keys().filter_map(|key| key.split('.').next());
-    is_partition
-        || row.name.ends_with(SQS_FIFO_SUFFIX)
-        || row.settings.fair_by == SQS_TENANT_HEADER
-        || words.any(|word| GATEWAY_WORDS.contains(&word))
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 use super::{Machine, QueueNumbers};
 use crate::command::QueueKind;
 use crate::ids::{QueueUid, TimestampMs};
+use crate::recogniser::Traits;
 
 /// The counters, limits and settings from which a queue's health is judged. All are cheap to look up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,6 +48,8 @@ pub struct QueueActivity<'a> {
     pub drops_oldest: bool,
     /// Name of the dead-letter target; empty = none.
     pub dead_letter: &'a str,
+    /// The queue's traits.
+    pub traits: Traits,
     /// The `parts` setting: the number of parts of a partitioned queue.
     pub parts: u32,
 }

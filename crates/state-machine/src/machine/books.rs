@@ -7,9 +7,10 @@ use prost::Message as _;
 
 use super::deleted_books::is_outdated;
 use super::{Machine, mark_touched, queue_mut};
-use crate::books::{QueueBooks, SUCCESSOR_PREFIX};
+use crate::books::QueueBooks;
 use crate::command::{PutQueue, TopicPosition, TopicPositionKind};
 use crate::ids::{QueueUid, TimestampMs};
+use crate::recogniser::Trait;
 use crate::rows;
 
 /// Which books [`Machine::books_page`] returns.
@@ -91,7 +92,7 @@ impl Machine {
     /// deletion counts the backlog as moved and not as lost.
     pub(super) fn record_successor(&mut self, put: &PutQueue) {
         if Feature::Books.is_in(self.level)
-            && put.name.starts_with(SUCCESSOR_PREFIX)
+            && self.queues.get(&put.uid).is_some_and(|queue| queue.traits().has(Trait::Successor))
             && let Some(TopicPosition { kind: Some(TopicPositionKind::Backlog(backlog)) }) = put.start
             && let Some(origin) = self.queues.get_mut(&backlog.subscription)
         {

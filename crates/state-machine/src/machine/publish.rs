@@ -13,8 +13,8 @@ use super::{Machine, invalid, mark_touched, queue_gone};
 use crate::command::{PutQueue, Send, Source, TopicPosition, TopicPositionKind};
 use crate::effects::Effects;
 use crate::ids::QueueUid;
-use crate::limits::{SNS_TOPIC_SUFFIX, TOPIC_TREE_NAME};
 use crate::queue::{ApplyContext, Queue, Routes, parse_conditions};
+use crate::recogniser::Trait;
 use crate::reply::{Effect, Rejection, Reply};
 
 impl Machine {
@@ -145,9 +145,8 @@ impl Machine {
         }
         if let Some(subscription) = self.queues.get_mut(&put.uid) {
             let target = (source.target != 0).then_some(source.target);
-            let topic_name = topic.full_name().1;
-            let follows_name = Feature::NamedTargets.is_in(self.level)
-                && (topic_name == TOPIC_TREE_NAME || topic_name.ends_with(SNS_TOPIC_SUFFIX));
+            let follows_name =
+                Feature::NamedTargets.is_in(self.level) && topic.traits().has(Trait::FeedsByName);
             let is_target_allowed = follows_name || subscription.binding_target() == target;
             if subscription.topic_uid() != Some(source.topic) || !is_target_allowed {
                 return invalid("a subscription stays with its topic, and a binding with what it feeds");

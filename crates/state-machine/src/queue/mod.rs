@@ -25,6 +25,7 @@ use crate::effects::Effects;
 use crate::ids::{QueueUid, Sequence, TimestampMs};
 use crate::limits;
 use crate::parts::Part;
+use crate::recogniser::Traits;
 use crate::reply::Reply;
 use crate::wall_clock::{ApplyTime, WallClock};
 
@@ -164,7 +165,7 @@ impl Queue {
             None => (1, put.first_token.clamp(1, limits::FIRST_TOKEN_MAX)),
         };
         Self {
-            definition: Definition::new(put, row_uid),
+            definition: Definition::new(put, role.kind(), row_uid),
             messages: Messages::new(role.order(&put.settings), first_sequence, first_token),
             role,
             totals: Totals::default(),
@@ -184,7 +185,7 @@ impl Queue {
     /// Applies the settings of `put`, unless the queue already has that version or a newer one.
     pub(crate) fn update_settings(&mut self, now_ms: TimestampMs, level: u32, put: &PutQueue) -> Reply {
         let before = self.settings().clone();
-        if self.definition.update(put) {
+        if self.definition.update(put, self.role.kind()) {
             self.begin_revision(&before, now_ms, level);
             self.record_use(now_ms);
             // The new settings may allow other messages to be evicted.
@@ -196,12 +197,7 @@ impl Queue {
     }
 
     pub(crate) fn kind(&self) -> QueueKind {
-        match self.role {
-            Role::Queue => QueueKind::Queue,
-            Role::Topic(_) => QueueKind::Topic,
-            Role::Subscription(_) if self.binding_target().is_some() => QueueKind::Binding,
-            Role::Subscription(_) => QueueKind::Subscription,
-        }
+        self.role.kind()
     }
 
     pub(crate) fn topic(&self) -> Option<&Topic> {
@@ -252,6 +248,11 @@ impl Queue {
     /// The settings, with all defaults filled in.
     pub(crate) fn settings(&self) -> &QueueSettings {
         self.definition.settings()
+    }
+
+    /// What follows from the kind, the name and the settings.
+    pub(crate) fn traits(&self) -> Traits {
+        self.definition.traits()
     }
 
     /// The version of the settings.

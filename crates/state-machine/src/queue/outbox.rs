@@ -20,6 +20,7 @@ use crate::command::{MoveMessages, ParkUndeliverable, QueueKind, Redrive};
 use crate::ids::{QueueUid, Sequence};
 use crate::limits::{GATEWAY_PREFIX, REDRIVE_MESSAGES_MAX, SEND_MESSAGES_MAX};
 use crate::machine::{OutboxMessage, OutboxPage, TransferInfo, WantedRoom};
+use crate::recogniser::Trait;
 use crate::reply::{LeaveReason, ParkReason, Rejection, Reply};
 use crate::wall_clock::ApplyTime;
 
@@ -138,7 +139,7 @@ impl Queue {
             bytes += u64::from(slot.payload_bytes) + (reject_details.len() + last_holder.len()) as u64;
             let PendingTransfer { reason, left_ms, .. } = entry.transfer;
             // Such a hop takes a consumer's failures, so the message does not go round by itself.
-            let is_retry = reason == LeaveReason::MaxDeliveries && self.retries_in_dead_letter_target();
+            let is_retry = reason == LeaveReason::MaxDeliveries && self.traits().has(Trait::RetriesInTarget);
             let redriven = is_retry || slot.losses.is_redriven();
             let mark = TransferInfo {
                 reason,

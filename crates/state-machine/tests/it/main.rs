@@ -7,6 +7,7 @@ mod age;
 mod annotations;
 mod bindings;
 mod books;
+mod boundaries;
 mod bounded;
 mod catalog;
 mod commitment;

@@ -12,7 +12,7 @@ use phalanx_state_machine::command::{
     Annotations, Command, CommandKind, DeleteQueue, QueueKind, UpdateQueue,
 };
 use phalanx_state_machine::ids::QueueUid;
-use phalanx_state_machine::limits::OWN_DEAD_LETTER_SUFFIX;
+use phalanx_state_machine::recogniser::OWN_DEAD_LETTER_SUFFIX;
 use phalanx_state_machine::reply::Reply;
 use tokio::time::Instant;
 use tonic::{Response, Status};
@@ -32,8 +32,6 @@ const ROUTING_STALENESS_MAX: Duration = Duration::from_millis(21);
 /// How long a deletion waits for messages that are on their way out. After that they arrive in the
 /// background.
 const DRAINING_WAIT_MAX: Duration = Duration::from_secs(3);
-/// Marks the dead-letter queues that the gateway for Service Bus makes.
-const SOURCE_ANNOTATION: &str = "servicebus.source";
 
 impl<Q: UnaryMessage> AdminCall<'_, Q> {
     /// Creates, changes or deletes a queue, topic, subscription or binding. `answer` gets its row.
@@ -238,8 +236,7 @@ async fn check_not_needed(replica: &Replica, deadline: Instant, delete: &DeleteQ
     let owner = replica.group.read(|machine| {
         let catalog = machine.catalog_state()?;
         let target = catalog.lookup(&delete.namespace, &delete.name)?;
-        let is_guarded =
-            [0, target.uid].contains(&delete.uid) && target.annotations.contains_key(SOURCE_ANNOTATION);
+        let is_guarded = [0, target.uid].contains(&delete.uid) && target.origin().is_needed_by_source;
         catalog.dead_letter_owner(target).filter(|_| is_guarded).map(|owner| owner.name.clone())
     });
     let Some(owner) = owner else { return Ok(()) };

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use phalanx_state_machine::catalog::QueueEntry;
 use phalanx_state_machine::command::{CommandKind, QueueKind};
-use phalanx_state_machine::limits::TOPIC_TREE_NAME;
+use phalanx_state_machine::recogniser::{TOPIC_TREE_NAME, may_be_topic_string};
 
 use crate::replica::Replica;
 
@@ -34,8 +34,7 @@ pub(super) fn subscribed_by(command: &CommandKind) -> Option<(String, String)> {
 /// subscription.
 pub(super) async fn wait_if_retaining(replica: &Replica, row: &QueueEntry) {
     let retains = row.settings.retain_ms > 0 || row.settings.retain_bytes > 0 || row.settings.compact;
-    // Skip Kafka's partitions, such as `orders~0`, which are created by the hundred.
-    if row.kind() == QueueKind::Topic && retains && !row.name.contains('~') {
+    if row.kind() == QueueKind::Topic && retains && !row.origin().may_come_in_bulk {
         wait_for_publishers(replica, &row.namespace, &row.name).await;
     }
 }
@@ -49,8 +48,7 @@ pub(super) async fn wait_if_tree(deleted: &QueueEntry) {
 }
 
 pub(super) async fn wait_for_publishers(replica: &Replica, namespace: &str, topic: &str) {
-    // These names correspond to no topic string.
-    if topic == TOPIC_TREE_NAME || topic.starts_with('~') {
+    if !may_be_topic_string(topic) {
         return;
     }
     let last_uid_if_new = || {

@@ -4,13 +4,14 @@
 
 use std::sync::Arc;
 
-use phalanx_state_machine::catalog::client_names::{JMS_SUBSCRIPTION_PREFIX, NameForm, stored_paths};
 use phalanx_state_machine::command::{AccessRule, QueueKind};
+use phalanx_state_machine::recogniser::advice::{self, about_address, describe};
+use phalanx_state_machine::recogniser::{HASHED_SUBSCRIPTION_PREFIX, NameForm, stored_paths};
 
 use super::AccessControl;
 use super::naming::RuledName;
 use super::table::{AccessTable, RuledActions, bit_of};
-use super::warnings::{AliasLookup, about_address, about_alias, describe};
+use super::warnings::{AliasLookup, about_alias};
 use crate::auth::authorize::{Action, Target};
 
 /// Returns whether the gateway permission in a caller's notes allows an action on a name, or `None` if the
@@ -85,12 +86,10 @@ impl AccessControl {
                     decision.is_by_permission = true;
                     decision.rule = None;
                 }
-                "a permission allows this to RabbitMQ's clients, and to no others"
+                advice::PERMISSION_ALLOWS
             }
-            Some(false) if decision.is_allowed => {
-                "with a password imported from RabbitMQ: no, the permission lacks it"
-            }
-            Some(false) if may_purge => "for a purge by RabbitMQ's clients: yes, the permission has `read`",
+            Some(false) if decision.is_allowed => advice::PERMISSION_LACKS,
+            Some(false) if may_purge => advice::PERMISSION_ALLOWS_PURGE,
             _ => return,
         };
         decision.remarks.push(remark.to_owned());
@@ -236,8 +235,8 @@ impl AccessTable {
         if self.objects.read().marks(namespace, first).is_none() {
             decision.remarks.extend(about_address(typed));
             // The remark reveals a stored name, which needs the permission to observe it.
-            if on(Action::Observe, JMS_SUBSCRIPTION_PREFIX).is_allowed {
-                decision.remarks.extend(self.about_jms(namespace, typed));
+            if on(Action::Observe, HASHED_SUBSCRIPTION_PREFIX).is_allowed {
+                decision.remarks.extend(self.about_hashed_subscription(namespace, typed));
             }
         }
         decision
@@ -276,12 +275,12 @@ impl AccessTable {
         let kind = kind_of(stored);
         let mut uses = Vec::new();
         if action == Action::Receive && form == Some(NameForm::Partition) {
-            uses.push(("Kafka's consumers, which need `browse`", may(Action::Browse)));
+            uses.push((advice::LOG_READERS, may(Action::Browse)));
         }
         if action == Action::Subscribe
             && let Some(needed) = self.subscriber_action(name, namespace, stored)
         {
-            uses.push(("subscribers of JMS (check `receive`)", may(needed)));
+            uses.push((advice::TOPIC_SUBSCRIBERS, may(needed)));
         }
         if action == Action::Manage
             && let Some(change) = self.decide_subscription_change(name, namespace, stored)
@@ -360,7 +359,7 @@ fn has_action(form: NameForm, action: Action) -> bool {
         NameForm::TransactionalId => matches!(action, Action::Send | Action::Observe),
         NameForm::Snapshot | NameForm::Subscription => !matches!(action, Action::Send | Action::Subscribe),
         NameForm::TopicString => matches!(action, Action::Send | Action::Receive | Action::Subscribe),
-        NameForm::Partition | NameForm::SnsTopic => true,
+        NameForm::Partition | NameForm::NotificationTopic => true,
     }
 }
 

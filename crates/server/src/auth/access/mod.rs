@@ -41,6 +41,7 @@ use parking_lot::{Mutex, RwLock};
 use phalanx_proto::subject;
 use phalanx_raft::Executor;
 use phalanx_state_machine::command::Quota;
+use phalanx_state_machine::recogniser::advice;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -361,10 +362,7 @@ impl AccessControl {
         let Some(revoked) = self.check_password(&name, &password, address).await? else {
             self.audit.record_failed_login(&name, origin);
             self.check_rules_are_current()?;
-            return Err(status::unauthenticated(
-                "the user name or the password is wrong, or the password was imported from RabbitMQ: that \
-                 holds only for RabbitMQ's protocols, until an administrator runs `phalanx access password`",
-            ));
+            return Err(status::unauthenticated(advice::WRONG_PASSWORD));
         };
         Ok(AuthenticatedCall { revoked: Some(revoked), ..AuthenticatedCall::of(Principal::Named(name)) })
     }

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use phalanx_state_machine::catalog::client_names::NameMarks;
 use phalanx_state_machine::command::QueueKind::{Queue, Subscription, Topic};
 use phalanx_state_machine::command::{Access, AccessRule, QueueKind};
+use phalanx_state_machine::recogniser::NameMarks;
 use proptest::prelude::*;
 
 use super::object_index::IndexedRow;

@@ -10,12 +10,12 @@
 use std::borrow::Cow;
 
 use phalanx_proto::scope;
-use phalanx_state_machine::catalog::client_names::{
-    JMS_SUBSCRIPTION_PREFIX, KAFKA_TOPIC_PREFIX, NameForm, is_plain, stored_paths,
-};
 use phalanx_state_machine::command::{AccessRule, QueueKind};
-use phalanx_state_machine::limits::{OWN_DEAD_LETTER_SUFFIX, TOPIC_TREE_NAME};
 use phalanx_state_machine::parts::Part;
+use phalanx_state_machine::recogniser::{
+    HASHED_SUBSCRIPTION_PREFIX, NameForm, OWN_DEAD_LETTER_SUFFIX, TOPIC_TREE_NAME, is_plain,
+    log_topic_of_rule, may_be_topic_acl, stored_paths,
+};
 
 use super::object_index::IndexedRow;
 use super::table::{AccessTable, EntryRules};
@@ -73,8 +73,8 @@ impl RuledName<'_> {
             .stored
             .get(..head.len())
             .is_some_and(|own| own.eq_ignore_ascii_case(head) || !head.is_ascii());
-        let may_be_entity =
-            head.starts_with(char::is_alphanumeric) && matches!(self.form(), None | Some(NameForm::SnsTopic));
+        let may_be_entity = head.starts_with(char::is_alphanumeric)
+            && matches!(self.form(), None | Some(NameForm::NotificationTopic));
         if !begins_alike || !may_be_entity {
             return [false; 2];
         }
@@ -84,7 +84,7 @@ impl RuledName<'_> {
     /// Whether the rule may match this row by a name other than the stored one.
     fn may_be_meant(&self, rule: &AccessRule, kind: QueueKind) -> bool {
         !self.is_stored_as(&rule.queue, rule.is_prefix)
-            && (rule.queue.starts_with(KAFKA_TOPIC_PREFIX)
+            && (log_topic_of_rule(rule).is_some()
                 && (kind == QueueKind::Topic || self.form() == Some(NameForm::Partition))
                 || self.is_called(&rule.queue, rule.is_prefix)
                 || self.is_at_path(rule).contains(&true))
@@ -183,9 +183,7 @@ impl AccessTable {
     /// that holds all JMS messages is matched only by deny rules.
     fn applies_to_native_topic(&self, rule: &AccessRule, name: &RuledName<'_>) -> bool {
         let kind = || self.objects.read().marks(name.namespace, name.stored).map(|marks| marks.kind);
-        rule.queue
-            .strip_prefix(KAFKA_TOPIC_PREFIX)
-            .is_some_and(|ruled| name.is_stored_as(ruled, rule.is_prefix))
+        log_topic_of_rule(rule).is_some_and(|ruled| name.is_stored_as(ruled, rule.is_prefix))
             && is_plain(name.stored)
             && (rule.deny || name.stored != TOPIC_TREE_NAME)
             && kind() == Some(QueueKind::Topic)
@@ -193,9 +191,10 @@ impl AccessTable {
 
     fn applies_by_form(&self, entry: &EntryRules, rule: &AccessRule, name: &RuledName<'_>) -> bool {
         let Some((form, _)) = name.client else { return false };
-        let qualified = rule.queue.strip_prefix(KAFKA_TOPIC_PREFIX).filter(|_| form == NameForm::Partition);
+        let qualified = log_topic_of_rule(rule).filter(|_| form == NameForm::Partition);
         if !name.is_called(qualified.unwrap_or(&rule.queue), rule.is_prefix)
-            || matches!(form, NameForm::Group | NameForm::TransactionalId) && may_be_topic_acl(entry, rule)
+            || matches!(form, NameForm::Group | NameForm::TransactionalId)
+                && may_be_topic_acl(&entry.rules, rule)
         {
             return false;
         }
@@ -209,7 +208,7 @@ impl AccessTable {
         // Groups are often named like their topic, on which Kafka's clients have no use for `receive`.
         let is_for_group = form == NameForm::Group && rule.actions & AccessRule::RECEIVE != 0;
         name.owner == name.whole
-            && !name.stored.starts_with(JMS_SUBSCRIPTION_PREFIX)
+            && !name.stored.starts_with(HASHED_SUBSCRIPTION_PREFIX)
             && marks.map_or(name.may_be_created, |marks| form.fits(marks))
             && (rule.is_prefix
                 || qualified.is_some()
@@ -244,21 +243,4 @@ fn client_name(stored: &str) -> Option<(NameForm, Cow<'_, str>)> {
         Some(unscoped) => NameForm::parse(&unscoped).map(|(form, name)| (form, Cow::Owned(name.to_owned()))),
         None => NameForm::parse(stored).map(|(form, name)| (form, Cow::Borrowed(name))),
     }
-}
-
-/// Whether the rule may be a Kafka ACL for a topic, which must not match the consumer group of the same name.
-/// A literal ACL is stored as `NAME` and `NAME~*`. A topic's ACL has `receive` only if it denies `All`, and
-/// then it also has `browse`, which does not exist for groups.
-fn may_be_topic_acl(entry: &EntryRules, rule: &AccessRule) -> bool {
-    if rule.is_prefix {
-        return rule.actions & AccessRule::RECEIVE == 0
-            || rule.deny && rule.actions & AccessRule::BROWSE != 0;
-    }
-    entry.rules.iter().any(|other| {
-        other.is_prefix
-            && other.queue.strip_suffix('~') == Some(rule.queue.as_str())
-            && other.deny == rule.deny
-            && other.namespace == rule.namespace
-            && rule.actions & !other.actions == 0
-    })
 }

@@ -6,9 +6,9 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use phalanx_proto::scope;
-use phalanx_state_machine::catalog::QueueEntry;
-use phalanx_state_machine::catalog::client_names::{NameDigests, NameForm, NameMarks};
+use phalanx_state_machine::catalog::{NameDigests, QueueEntry};
 use phalanx_state_machine::ids::QueueUid;
+use phalanx_state_machine::recogniser::{NameForm, NameMarks};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct IndexedRow {

@@ -8,9 +8,9 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use parking_lot::RwLock;
-use phalanx_state_machine::catalog::client_names::NameForm;
 use phalanx_state_machine::command::{Access, AccessRule, Quota};
 use phalanx_state_machine::limits::COMMON_ROLE;
+use phalanx_state_machine::recogniser::NameForm;
 
 use super::gateway::GATEWAY;
 use super::naming::{RuledName, is_in};
@@ -77,7 +77,9 @@ impl RuledActions {
                 let own = if self.denied & reading == 0 { if_all(AccessRule::SUBSCRIBE) } else { 0 };
                 let implied = match form {
                     Some(NameForm::TopicString) => if_all(AccessRule::RECEIVE),
-                    Some(NameForm::SnsTopic) => if_all(AccessRule::RECEIVE) | if_all(AccessRule::MANAGE),
+                    Some(NameForm::NotificationTopic) => {
+                        if_all(AccessRule::RECEIVE) | if_all(AccessRule::MANAGE)
+                    }
                     _ => if_all(reading) | if_all(AccessRule::MANAGE),
                 };
                 own | implied

@@ -1,11 +1,10 @@
 //! Finds rules that do not have the effect that they appear to have. Released versions have accepted all of
 //! them, so they get a warning instead of an error.
 
-use phalanx_state_machine::catalog::client_names::{
-    JMS_SUBSCRIPTION_PREFIX, KEPT_NAME_BYTES_MIN, NameForm, PLAIN_NAME_BYTES_MAX, stored_paths,
-};
 use phalanx_state_machine::command::{AccessRule, QueueKind};
-use phalanx_state_machine::limits::{COMMON_ROLE, TOPIC_TREE_NAME};
+use phalanx_state_machine::limits::COMMON_ROLE;
+use phalanx_state_machine::recogniser::advice::{self, about_address, describe};
+use phalanx_state_machine::recogniser::{HASHED_SUBSCRIPTION_PREFIX, NameForm, stored_paths};
 
 use super::naming::is_in;
 use super::object_index::beginning_with;
@@ -62,14 +61,14 @@ impl AccessControl {
                     later.extend(table.about_upgrade(entry, rule, namespace));
                     later.extend(table.about_upgrade_without_row(entry, rule, namespace));
                 }
-                now.extend(table.about_kafka(entry, rule, namespace));
+                now.extend(table.about_log_readers(entry, rule, namespace));
                 now.extend(table.about_groups(entry, rule, namespace));
                 if !rule.is_prefix {
                     now.extend(table.about_namesakes(entry, rule, namespace));
                     now.extend(table.about_subscriptions(entry, rule, namespace));
                     now.extend(table.about_subscribing(entry, rule, namespace));
                     now.extend(table.about_subscription_path(namespace, &rule.queue));
-                    now.extend(table.about_jms(namespace, &rule.queue));
+                    now.extend(table.about_hashed_subscription(namespace, &rule.queue));
                     now.extend(aliases(namespace, &rule.queue).map(|target| about_alias(&target)));
                 }
             }
@@ -89,23 +88,14 @@ impl AccessControl {
 impl AccessTable {
     /// Warns about the name of a JMS subscription: its stored name includes a digest, and its creator needs
     /// no rule for it.
-    pub(super) fn about_jms(&self, namespace: &str, name: &str) -> Option<String> {
+    pub(super) fn about_hashed_subscription(&self, namespace: &str, name: &str) -> Option<String> {
         let objects = self.objects.read();
         let rows = &objects.namespaces.get(namespace)?.rows;
         if rows.contains_key(name) {
             return None;
         }
-        let label =
-            name.replace(|letter: char| !letter.is_ascii_alphanumeric() && !".:-".contains(letter), "_");
-        beginning_with(rows, JMS_SUBSCRIPTION_PREFIX).take(ROWS_MAX).find_map(|(stored, _)| {
-            let (stem, _) = stored.rsplit_once('.')?;
-            let before = stem.strip_suffix(label.as_str())?;
-            (before == JMS_SUBSCRIPTION_PREFIX || before.ends_with(':')).then(|| {
-                format!(
-                    "rules call this JMS subscription `{stem}.*`; its creator needs only a right on its topic"
-                )
-            })
-        })
+        let stored_names = beginning_with(rows, HASHED_SUBSCRIPTION_PREFIX).map(|(stored, _)| stored);
+        advice::about_hashed_subscription(name, stored_names.take(ROWS_MAX))
     }
 
     /// The rows that clients may know by the rule's name, with one partition for each Kafka topic.
@@ -171,13 +161,11 @@ impl AccessTable {
         let rows = self.rows_called(rule, namespace);
         let has_topic =
             rows.iter().any(|stored| matches!(NameForm::parse(stored), Some((NameForm::Partition, _))));
-        (has_topic && self.actions_like(entry, rule, namespace, &group) == 0).then(|| {
-            let id = NameForm::TransactionalId.stored_name(&rule.queue);
-            format!("it denies Kafka's topics: for groups and ids, deny `{group}*` and `{id}*`")
-        })
+        (has_topic && self.actions_like(entry, rule, namespace, &group) == 0)
+            .then(|| advice::about_open_groups(&rule.queue))
     }
 
-    fn about_kafka(&self, entry: &EntryRules, rule: &AccessRule, namespace: &str) -> Option<String> {
+    fn about_log_readers(&self, entry: &EntryRules, rule: &AccessRule, namespace: &str) -> Option<String> {
         if rule.actions & (AccessRule::RECEIVE | AccessRule::BROWSE) != AccessRule::RECEIVE {
             return None;
         }
@@ -259,8 +247,8 @@ impl AccessTable {
         if stored_paths(path).iter().any(|stored| objects.marks(namespace, stored).is_some()) {
             return None;
         }
-        if objects.renamed(namespace, topic).any(|row| row.form == Some(NameForm::SnsTopic)) {
-            return Some(format!("for the subscriptions of SNS, rules name the topic: `{topic}`"));
+        if objects.renamed(namespace, topic).any(|row| row.form == Some(NameForm::NotificationTopic)) {
+            return Some(advice::about_notification_subscriptions(topic));
         }
         let standalone = NameForm::Subscription.stored_name(name);
         (objects.marks(namespace, topic).is_some() && objects.marks(namespace, &standalone).is_some())
@@ -278,38 +266,8 @@ impl AccessTable {
     }
 }
 
-/// Describes an object for a message, with its unambiguous name in rules.
-pub(super) fn describe(stored: &str) -> String {
-    match NameForm::parse(stored) {
-        Some((form, name)) => format!("the {} `{}`", form.title(), form.rule_name(name)),
-        None => format!("`{stored}`"),
-    }
-}
-
 pub(super) fn about_alias(target: &str) -> String {
     format!("this is an alias, and only rules for its target count: `{target}`")
-}
-
-/// Warns about an address, such as a URL or an ARN, by which clients know an object but rules do not.
-pub(super) fn about_address(name: &str) -> Option<String> {
-    let last = name.rsplit(['/', ':']).next().unwrap_or_default();
-    let segments: Vec<&str> = name.split('/').collect();
-    let right = match segments[..] {
-        ["projects", _, "*"]
-        | ["projects", _, "topics" | "schemas", _]
-        | ["", "queues" | "exchanges" | "queue" | "exchange", _] => last.to_owned(),
-        ["projects", _, "subscriptions", _] => NameForm::Subscription.stored_name(last),
-        ["projects", _, "snapshots", _] => NameForm::Snapshot.stored_name(last),
-        ["topic:", "", ..] => NameForm::TopicString.stored_name(&segments[2..].join("/")),
-        ["sb:" | "amqp:" | "amqps:", "", _, ..] => segments[3..].join("/"),
-        _ if name.starts_with("arn:") || name.contains("://") => last.to_owned(),
-        _ if name.len() > PLAIN_NAME_BYTES_MAX => {
-            let kept = &name[..name.floor_char_boundary(KEPT_NAME_BYTES_MIN)];
-            return Some(format!("SNS and Pub/Sub shorten so long a name: for them, write `{kept}*`"));
-        }
-        _ => return None,
-    };
-    Some(format!("rules do not know addresses: write `{right}`, in the namespace of the object"))
 }
 
 fn about_name(rule: &AccessRule) -> Option<String> {
@@ -327,11 +285,8 @@ fn about_name(rule: &AccessRule) -> Option<String> {
         let start = if start.is_empty() { "NAME" } else { start };
         return Some(format!("the only wildcard is a `*` at the end, as in `{start}*`"));
     }
-    if rule.deny && (name == TOPIC_TREE_NAME || name.starts_with(JMS_SUBSCRIPTION_PREFIX)) {
-        return Some("JMS clients still publish, and use their own subscriptions: deny `topic:*`".to_owned());
-    }
-    if rule.deny && name == "amq.default" {
-        return Some("for RabbitMQ's default exchange, rules name the queues".to_owned());
+    if let Some(text) = advice::about_denied_name(name).filter(|_| rule.deny) {
+        return Some(text.to_owned());
     }
     if name.contains(',') {
         return Some("the comma counts as a part of the name: write one rule for each name".to_owned());

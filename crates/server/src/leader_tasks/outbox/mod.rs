@@ -25,6 +25,7 @@ use parking_lot::Mutex;
 use phalanx_state_machine::ids::RaftGroupId;
 use phalanx_state_machine::limits::DRAINING_PREFIX;
 use phalanx_state_machine::machine::TransferRoute;
+use phalanx_state_machine::recogniser::advice;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -150,8 +151,7 @@ fn back_off(
     };
     backoffs.insert(route, Backoff { until: Instant::now() + length, length, waits_for_operator });
     if waits_for_operator && !earlier.is_some_and(|backoff| backoff.waits_for_operator) {
-        let message = "the target of a binding was deleted: its messages wait until you delete the \
-                       binding, or for IBM MQ and SNS until you create the queue again";
+        let message = advice::TARGET_DELETED;
         tracing::warn!(group_id, uid, message);
     } else if let TransferError::Failed(error) = reason
         && is_draining

@@ -62,7 +62,7 @@ pub(super) struct NamespaceRecords {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(in crate::catalog) struct RecordStore {
     /// The rows, by version.
-    pub(super) rows: BTreeMap<u64, RecordRow>,
+    pub(in crate::catalog) rows: BTreeMap<u64, RecordRow>,
     pub(super) namespaces: BTreeMap<String, NamespaceRecords>,
     /// Versions of the rows of deleted records.
     pub(super) deletions: BTreeSet<u64>,
@@ -123,7 +123,7 @@ impl RecordStore {
     }
 
     /// Checks that there is room for more records. One of them may replace an existing one.
-    pub(super) fn check_room<'a>(
+    pub(in crate::catalog) fn check_room<'a>(
         &self,
         added: impl Iterator<Item = &'a RecordRow>,
         replaced: Option<&RecordRow>,

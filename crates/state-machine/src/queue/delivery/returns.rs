@@ -12,6 +12,7 @@ use crate::limits::YIELD_MAX_MS;
 use crate::queue::store::consumers::ConsumerPhase;
 use crate::queue::store::messages::{LaterLease, Lease, LeaseEnd, LeaseRun, PendingTransfer};
 use crate::queue::{ApplyContext, Queue};
+use crate::recogniser::Trait;
 use crate::reply::{Effect, LeaveReason, ParkReason, ReturnReason, SettleResult};
 
 impl Queue {
@@ -216,12 +217,9 @@ impl Queue {
         }
     }
 
-    /// Whether, with `dead_letter_at_receive`, the deliveries behind a failed one count as attempts too, as
-    /// in SQS.
+    /// Whether, with `dead_letter_at_receive`, the deliveries behind a failed one count as attempts too.
     pub(in crate::queue) fn counts_whole_batches(&self, level: u32) -> bool {
-        Feature::GroupModes.is_in(level)
-            && self.settings().batch_by_group
-            && self.settings().count_all_deliveries
+        Feature::GroupModes.is_in(level) && self.traits().has(Trait::CountsWholeBatches)
     }
 
     /// Whether the messages behind a returned one stay delayed until their leases would have ended. A

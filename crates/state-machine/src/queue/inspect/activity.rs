@@ -37,6 +37,7 @@ impl Queue {
             ready_bytes: if limits.ready_bytes_max == 0 { 0 } else { self.messages.ready_bytes() },
             drops_oldest: self.evicts_oldest(),
             dead_letter: &self.settings().dead_letter,
+            traits: self.traits(),
             parts: limits.parts,
         }
     }

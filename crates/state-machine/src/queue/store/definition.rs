@@ -1,7 +1,8 @@
-//! The definition of a queue: its uid, name and settings.
+//! The definition of a queue: its uid, name and settings, and the traits that follow from them.
 
-use crate::command::{PutQueue, QueueSettings};
+use crate::command::{PutQueue, QueueKind, QueueSettings};
 use crate::ids::QueueUid;
+use crate::recogniser::Traits;
 
 /// A queue's identity and settings. They change only together, with a newer version. Invariant: `settings`
 /// are the requested ones with all defaults filled in.
@@ -13,7 +14,9 @@ pub(in crate::queue) struct Definition {
     row_uid: QueueUid,
     /// Namespace and name in one allocation, which keeps a queue in its size class of the allocator.
     full_name: Box<str>,
-    namespace_bytes: usize,
+    /// It shares one word with `traits`, for the same reason.
+    namespace_bytes: u32,
+    traits: Traits,
     version: u64,
     /// The settings as requested; `None` if they equal `settings`, which is usual because the catalog fills
     /// in the defaults.
@@ -32,13 +35,14 @@ fn full_name(put: &PutQueue) -> Box<str> {
 }
 
 impl Definition {
-    pub(in crate::queue) fn new(put: &PutQueue, row_uid: QueueUid) -> Self {
+    pub(in crate::queue) fn new(put: &PutQueue, kind: QueueKind, row_uid: QueueUid) -> Self {
         let (requested_settings, settings) = resolve(put.settings.clone());
         Self {
             uid: put.uid,
             row_uid,
             full_name: full_name(put),
-            namespace_bytes: put.namespace.len(),
+            namespace_bytes: put.namespace.len() as u32,
+            traits: Traits::of(kind, &put.name, &settings),
             version: put.version,
             requested_settings,
             settings,
@@ -46,7 +50,7 @@ impl Definition {
     }
 
     /// Takes over a newer version; `false` if this one is not newer.
-    pub(in crate::queue) fn update(&mut self, put: &PutQueue) -> bool {
+    pub(in crate::queue) fn update(&mut self, put: &PutQueue, kind: QueueKind) -> bool {
         if put.version <= self.version {
             return false;
         }
@@ -54,7 +58,8 @@ impl Definition {
         (self.requested_settings, self.settings) =
             resolve(put.settings.clone().with_fixed_of(&self.settings));
         self.full_name = full_name(put);
-        self.namespace_bytes = put.namespace.len();
+        self.namespace_bytes = put.namespace.len() as u32;
+        self.traits = Traits::of(kind, &put.name, &self.settings);
         true
     }
 
@@ -79,7 +84,7 @@ impl Definition {
 
     /// Namespace and name, for people and for the catalog.
     pub(in crate::queue) fn full_name(&self) -> (&str, &str) {
-        self.full_name.split_at(self.namespace_bytes)
+        self.full_name.split_at(self.namespace_bytes as usize)
     }
 
     pub(in crate::queue) fn version(&self) -> u64 {
@@ -92,5 +97,19 @@ impl Definition {
 
     pub(in crate::queue) fn settings(&self) -> &QueueSettings {
         &self.settings
+    }
+
+    pub(in crate::queue) fn traits(&self) -> Traits {
+        self.traits
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_traits_take_no_word_of_their_own() {
+        assert_eq!(size_of::<Definition>(), size_of::<QueueSettings>() + 7 * size_of::<u64>());
     }
 }

@@ -12,7 +12,6 @@ use phalanx_levels::Feature;
 
 use crate::command::{Backoff, Growth, Redrive};
 use crate::digest;
-use crate::feature_level::redrive_leaves_deferred;
 use crate::ids::{QueueUid, Sequence, TimestampMs, Token};
 use crate::limits::{DELIVERIES_DEFAULT, LEASE_MAX_MS, REDRIVE_MESSAGES_MAX};
 use crate::queue::store::messages::Slot;
@@ -75,16 +74,6 @@ impl Queue {
         reason.is_attempt() && self.messages.get(sequence).is_some_and(|slot| slot.proven_attempts() >= most)
     }
 
-    /// Whether it has the settings of a subscription of Pub/Sub. There, attempts count only while there is a
-    /// dead-letter target, and a cycle of such targets is a retry loop without end.
-    pub(in crate::queue) fn retries_in_dead_letter_target(&self) -> bool {
-        let settings = self.settings();
-        settings.count_all_deliveries
-            && settings.ttl_retroactive
-            && settings.dead_letter_on == LeaveReason::MaxDeliveries.bit()
-            && self.is_standalone()
-    }
-
     /// Whether a message becomes a dead letter when it has used up its attempts, instead of being parked.
     pub(in crate::queue) fn may_dead_letter(&self, sequence: Sequence) -> bool {
         self.dead_letter_target(LeaveReason::MaxDeliveries).is_some() && !self.blocks_group(sequence)
@@ -102,8 +91,7 @@ impl Queue {
             let text = format!("{} sequences, at most {REDRIVE_MESSAGES_MAX}", redrive.sequences.len());
             return Reply::Rejected(Rejection::Invalid(text));
         }
-        let leaves_deferred =
-            redrive_leaves_deferred(self.full_name().1, &self.settings().dead_letter, context.level);
+        let leaves_deferred = self.traits().redrive_leaves_deferred(context.level);
         let chosen: Vec<Sequence> = if redrive.sequences.is_empty() && leaves_deferred {
             self.messages.parked().failures().iter().copied().take(REDRIVE_MESSAGES_MAX).collect()
         } else if redrive.sequences.is_empty() {

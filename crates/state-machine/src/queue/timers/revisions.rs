@@ -7,7 +7,7 @@ use phalanx_levels::Feature;
 use prost::Message as _;
 
 use super::delay::shift_expiry;
-use super::ttl::{expiry_under, fixes_open_expiries};
+use super::ttl::expiry_under;
 use crate::command::QueueSettings;
 use crate::digest;
 use crate::ids::{Sequence, TimestampMs};
@@ -16,6 +16,8 @@ use crate::limits::{DUE_PER_ENTRY_MAX, REVISIONS_MAX};
 use crate::queue::Queue;
 use crate::queue::collections::lazy::{Lazy, shared_default};
 use crate::queue::store::messages::{Slot, SlotState};
+use crate::recogniser::Trait;
+use crate::recogniser::outdated::fixes_open_expiries;
 use crate::rows::RevisionRow;
 
 /// The unfinished revisions of a queue, oldest first. It is allocated only while there is one.
@@ -68,7 +70,7 @@ impl Queue {
         // Its consumers could return a message at no cost so far.
         let had_no_limit = before.max_deliveries == u32::MAX && before.dead_letter.is_empty();
         let resets_attempts =
-            self.retries_in_dead_letter_target() && had_no_limit && !after.dead_letter.is_empty();
+            self.traits().has(Trait::RetriesInTarget) && had_no_limit && !after.dead_letter.is_empty();
         let fixes_expiries = self.subscription().is_some() && fixes_open_expiries(before, after);
         let next = if resets_attempts || fixes_expiries || (moves_delays && self.is_revising()) {
             self.messages.iter().next()?.0

@@ -5,7 +5,7 @@
 //! again when it is returned. A topic's messages expire in each subscription separately: see
 //! `topic::backlog_ttl`.
 
-use crate::command::{DeliveryOptions, QueueSettings};
+use crate::command::DeliveryOptions;
 use crate::ids::{Sequence, TimestampMs};
 use crate::limits::LEASES_PER_QUEUE_MAX;
 use crate::queue::{ApplyContext, Queue};
@@ -95,12 +95,6 @@ impl Queue {
     pub(in crate::queue) fn expire_message(&mut self, sequence: Sequence, now: ApplyTime) {
         self.totals.expired += u64::from(self.dead_letter_or_drop(sequence, LeaveReason::Expired, now));
     }
-}
-
-/// Whether a subscription's backlog stops following its time to live. This is the change that an upgrade
-/// makes for Service Bus. Older clients clear `ttl_retroactive` too, but never set `targets_by_name`.
-pub(in crate::queue) fn fixes_open_expiries(before: &QueueSettings, after: &QueueSettings) -> bool {
-    before.ttl_retroactive && !after.ttl_retroactive && !before.targets_by_name && after.targets_by_name
 }
 
 /// When a message with this stored time expires in a queue with this time to live.

@@ -11,8 +11,9 @@ use crate::digest::{self, words_if_used};
 use crate::ids::{Sequence, TimestampMs};
 use crate::invariants::ensure;
 use crate::limits::{EARLIER_TTLS_MAX, PULLS_PER_COMMAND_MAX};
-use crate::queue::timers::ttl::{OPEN_TTL_MS, fixes_open_expiries};
+use crate::queue::timers::ttl::OPEN_TTL_MS;
 use crate::queue::{ApplyContext, Queue};
+use crate::recogniser::outdated::fixes_open_expiries;
 use crate::rows::{EarlierTtlRow, QueueRow};
 
 /// Where the backlog of a subscription departs from its current time to live.

@@ -14,6 +14,7 @@ use crate::limits::{
 };
 use crate::queue::Queue;
 use crate::queue::store::messages::Slot;
+use crate::recogniser::Trait;
 use crate::reply::Rejection;
 
 /// The end of the log that is kept.
@@ -84,13 +85,11 @@ impl Queue {
     }
 
     /// Whether the topic's owner has chosen no lower bound. An owner who has set one expects drops at both
-    /// bounds. Kafka's partitions, named `TOPIC~N`, are the exception, because their owners can limit only
-    /// the bytes.
+    /// bounds. The exception is an owner who can limit only the bytes.
     fn has_no_chosen_bound(&self, count: u64) -> bool {
-        let is_partition = self.full_name().1.rsplit_once('~').is_some_and(|(_, n)| n.parse::<u32>().is_ok());
         self.settings().length_max == LENGTH_MAX
             && (self.settings().retain_bytes == BYTES_MAX
-                || (is_partition && count >= RETAINED_FULL_MESSAGES))
+                || (self.traits().has(Trait::LimitsOnlyBytes) && count >= RETAINED_FULL_MESSAGES))
     }
 
     /// See `LogView::retention_slack_ms`.

@@ -35,6 +35,15 @@ impl Role {
         }
     }
 
+    pub(in crate::queue) fn kind(&self) -> QueueKind {
+        match self {
+            Self::Queue => QueueKind::Queue,
+            Self::Topic(_) => QueueKind::Topic,
+            Self::Subscription(subscription) if subscription.source.target != 0 => QueueKind::Binding,
+            Self::Subscription(_) => QueueKind::Subscription,
+        }
+    }
+
     /// Which messages are delivered in order.
     pub(in crate::queue) fn order(&self, settings: &QueueSettings) -> MessageOrder {
         match self {

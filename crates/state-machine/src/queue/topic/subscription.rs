@@ -24,7 +24,7 @@ use crate::queue::ApplyContext;
 use crate::queue::Queue;
 use crate::queue::collections::seq_map::{bit_of, chunk_of};
 use crate::queue::store::messages::{IncomingMessage, MessageContent, NO_GROUP, Slot};
-use crate::queue::timers::ttl::fixes_open_expiries;
+use crate::recogniser::outdated::fixes_open_expiries;
 use crate::reply::{Payload, Reply};
 
 /// The state that only a subscription or binding has.
