@@ -1,11 +1,13 @@
 package phalanx.kafka.differential;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
-import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.nio.file.Files;
-import java.util.ArrayList;
+import java.time.Duration;
+import java.util.Iterator;
 import java.util.List;
+import java.util.Random;
 import java.util.Set;
 import java.util.TreeMap;
 import java.util.function.Function;
@@ -23,6 +25,9 @@ class DifferentialTest {
             set-offset t-0 0
             producer p id=x
             """;
+
+    /** Fresh first seeds lie below this, so that two searches hardly ever share a program. */
+    private static final long FRESH_SEED_END = 1_000_000_000_000L;
 
     private static Servers servers;
 
@@ -49,17 +54,13 @@ class DifferentialTest {
                 programs.put(file.getFileName().toString(), Step.parseAll(Files.readString(file)));
             }
         }
-        check(List.copyOf(programs.keySet()), programs::get);
+        check(programs.keySet().iterator(), programs::get);
     }
 
     @Test
     void randomProgramsHaveTheSameOutcomes() throws Exception {
-        var seeds = new ArrayList<String>();
-        for (var range : Options.SEEDS.split(",")) {
-            var ends = Stream.of(range.split("-", 2)).mapToLong(Long::parseLong).toArray();
-            LongStream.rangeClosed(ends[0], ends[ends.length - 1]).forEach(seed -> seeds.add("" + seed));
-        }
-        check(seeds, name -> {
+        var seeds = Options.SECONDS.map(DifferentialTest::freshSeeds).orElseGet(DifferentialTest::namedSeeds);
+        check(seeds.mapToObj(Long::toString).iterator(), name -> {
             long seed = Long.parseLong(name);
             return Generator.program(seed, Options.THEME.orElse(Theme.of(seed)));
         });
@@ -71,8 +72,26 @@ class DifferentialTest {
         assertEquals(expected, FetchSessions.outcomes(servers.phalanx.address()));
     }
 
-    private static void check(List<String> names, Function<String, List<Step>> programs) throws Exception {
-        assertFalse(names.isEmpty(), "no program is selected");
+    private static LongStream namedSeeds() {
+        var seeds = LongStream.builder();
+        for (var range : Options.SEEDS.split(",")) {
+            var ends = Stream.of(range.split("-", 2)).mapToLong(Long::parseLong).toArray();
+            LongStream.rangeClosed(ends[0], ends[ends.length - 1]).forEach(seeds);
+        }
+        return seeds.build();
+    }
+
+    /** The stream reads the clock when a seed is taken, so it must not be collected beforehand. */
+    private static LongStream freshSeeds(long seconds) {
+        long first = new Random().nextLong(FRESH_SEED_END);
+        System.out.printf("# Seeds from %d, for %d s%n", first, seconds);
+        long endNs = System.nanoTime() + Duration.ofSeconds(seconds).toNanos();
+        return LongStream.iterate(first, seed -> System.nanoTime() - endNs < 0, seed -> seed + 1);
+    }
+
+    private static void check(Iterator<String> names, Function<String, List<Step>> programs)
+            throws Exception {
+        assertTrue(names.hasNext(), "no program is selected");
         var kinds = new Survey(servers).run(names, programs);
         assertEquals(Set.of(), kinds, "run a printed program again with -Dseeds=SEED or -Dreplay=FILE");
     }

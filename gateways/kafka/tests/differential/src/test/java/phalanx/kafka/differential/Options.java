@@ -10,7 +10,9 @@ final class Options {
     static final Path FOLDER = ROOT.resolve("gateways/kafka/tests/differential");
 
     static final String SEEDS = System.getProperty("seeds", "1-100");
-    static final Optional<Theme> THEME = Optional.ofNullable(System.getProperty("theme")).map(Theme::named);
+    static final Optional<Long> SECONDS = property("seconds").map(Long::valueOf);
+    static final Optional<Path> SAVE = property("save").map(ROOT::resolve);
+    static final Optional<Theme> THEME = property("theme").map(Theme::named);
     static final Path REPLAY = ROOT.resolve(System.getProperty("replay", FOLDER + "/programs"));
     static final int JOBS = Integer.getInteger("jobs", 24);
     static final int SHRUNK_KINDS_MAX = Integer.getInteger("shrink", 5);
@@ -21,5 +23,9 @@ final class Options {
     static final boolean TRACES = Boolean.getBoolean("trace");
 
     private Options() {
+    }
+
+    private static Optional<String> property(String name) {
+        return Optional.ofNullable(System.getProperty(name));
     }
 }
