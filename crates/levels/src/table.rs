@@ -20,18 +20,18 @@ features! {
     Annotations = 4,
     /// The catalog has records.
     Records = 4,
-    /// The machine counts a queue again when a transaction has planned a send to it, even if the transaction is
-    /// rejected: the queue may have forgotten expired ids.
+    /// The machine counts a queue again when a transaction has planned a send to it, even if the transaction
+    /// is rejected: the queue may have forgotten expired ids.
     PlansCounted = 4,
     /// Access keys can be revoked.
     Revocation = 4,
 
-    /// The options that other protocols need: late acks, details of a reject, owners of queues, and the options
-    /// of consumers and purges. Below it the machine ignores their fields, as older replicas do.
+    /// The options that other protocols need: late acks, details of a reject, owners of queues, and the
+    /// options of consumers and purges. Below it the machine ignores their fields, as older replicas do.
     GatewayOptions = 5,
 
-    /// A transaction can take messages by their sequences, and all nodes can select messages by state and by a
-    /// part of the body.
+    /// A transaction can take messages by their sequences, and all nodes can select messages by state and by
+    /// a part of the body.
     Take = 6,
     /// A dead letter names the consumer that had it last.
     LastHolder = 6,
@@ -58,15 +58,15 @@ features! {
     CommonRole = 9,
     /// A backup replaces internal queues and the records of gateways.
     ReplacingRestore = 9,
-    /// A nack can come late, a receive says how long it is remembered, a queue has more receivers than streams,
-    /// and a dead letter has the time of its first delivery.
+    /// A nack can come late, a receive says how long it is remembered, a queue has more receivers than
+    /// streams, and a dead letter has the time of its first delivery.
     ReceiverOptions = 9,
     /// In a fair queue, a message that moves up passes no earlier one of its tenant.
     TenantOrder = 9,
     /// There are standalone subscriptions, and a subscription can take the backlog of another one.
     Standalone = 9,
-    /// Holds on groups, credit, changed headers, cancelling what is scheduled, more ways to receive by sequence,
-    /// and returning messages in a transaction.
+    /// Holds on groups, credit, changed headers, cancelling what is scheduled, more ways to receive by
+    /// sequence, and returning messages in a transaction.
     Holds = 9,
     /// A transaction can publish to several topics, and send deduplication ids to other shards.
     TransactionTargets = 9,
@@ -98,7 +98,8 @@ features! {
     Parts = 9,
     /// A queue or subscription can forward its messages.
     Forwarding = 9,
-    /// Queues can limit their ready messages, and have more settings for the order and the retries of deliveries.
+    /// Queues can limit their ready messages, and have more settings for the order and the retries of
+    /// deliveries.
     DeliverySettings = 9,
     /// A file for `phalanx apply` can have other sections than `queue` and `topic`.
     FileSections = 9,
@@ -135,7 +136,8 @@ features! {
 
     /// Queues count why their messages end, and shards keep these books when a queue is deleted.
     Books = 10,
-    /// Access rules know the names that clients use and the action `subscribe`, and denials bind administrators.
+    /// Access rules know the names that clients use and the action `subscribe`, and denials bind
+    /// administrators.
     ObjectRules = 10,
     /// The name of a role can have the punctuation of an issuer's groups and scopes, such as `/` and `:`.
     RolePunctuation = 10,
@@ -150,8 +152,8 @@ features! {
     EditedMoves = 10,
     /// A consumer that attaches again gets the auto-acknowledged messages that never reached it.
     ConsumerProgress = 10,
-    /// From this level on, a stream can limit its deliveries of each group, expect receipts, and ask for a least
-    /// time to attach again.
+    /// From this level on, a stream can limit its deliveries of each group, expect receipts, and ask for a
+    /// least time to attach again.
     GroupWindow = 10,
     /// Filters compare numbers of more than 28 digits exactly, and can have such constants.
     LongNumbers = 10,
@@ -167,7 +169,8 @@ features! {
     OrderedTransit = 10,
     /// Messages have the larger headers and higher priorities of `MessageLimits`.
     MessageLimits = 10,
-    /// Remembered ids, group states and changed headers are bounded by their queue's size and the nodes' memory.
+    /// Remembered ids, group states and changed headers are bounded by their queue's size and the nodes'
+    /// memory.
     IdMemory = 10,
     /// A shard records which entries of other shards a standby needs first.
     Dependencies = 10,
@@ -177,13 +180,14 @@ features! {
     LargeTransactions = 10,
     /// A topic's log has transactions, batches that come in parts, and messages that are retained for longer.
     LogTransactions = 10,
-    /// A delayed message can enter its queue or topic when it is due, or let its group pass it. It keeps a topic
-    /// from expiring.
+    /// A delayed message can enter its queue or topic when it is due, or let its group pass it. It keeps a
+    /// topic from expiring.
     EnqueueDue = 10,
-    /// Consumers have a group mode and can send failed messages behind the others, acks can keep their order, and
-    /// `count_all_deliveries` counts the deliveries that end with their batch.
+    /// Consumers have a group mode and can send failed messages behind the others, acks can keep their order,
+    /// and `count_all_deliveries` counts the deliveries that end with their batch.
     GroupModes = 10,
-    /// A topic that retains as much as any topic can rejects further messages, and no longer drops its oldest.
+    /// A topic that retains as much as any topic can rejects further messages, and no longer drops its
+    /// oldest.
     FullRetention = 10,
     /// A consumer whose id names a node's process ends the leases of that node's earlier processes.
     /// A detach can say that a process is gone.
@@ -265,11 +269,11 @@ features! {
 
     /// An idle log repeats the state of its groups after a checkpoint, so that earlier damage hides nothing.
     LogSummaries = 11,
-    /// A deletion first delivers what is leaving the queue, and targets forget the sources that were deleted. A
-    /// seek is rejected while dead letters are leaving.
+    /// A deletion first delivers what is leaving the queue, and targets forget the sources that were deleted.
+    /// A seek is rejected while dead letters are leaving.
     FinishedTransfers = 11,
-    /// Producers, consumers, group states, changed headers and schedules count in full against the nodes' memory.
-    /// Old settle results expire. Leaders have idle producers and the remains of deleted queues forgotten, and so
-    /// does the catalog removed nodes.
+    /// Producers, consumers, group states, changed headers and schedules count in full against the nodes'
+    /// memory. Old settle results expire. Leaders have idle producers and the remains of deleted queues
+    /// forgotten, and so does the catalog removed nodes.
     Forgetting = 11,
 }
