@@ -5,6 +5,7 @@
 //! cannot reach a later queue of the same name.
 
 mod access;
+mod as_of;
 mod catalog;
 mod consumers;
 mod forget;
@@ -346,31 +347,6 @@ pub enum CommandKind {
 }
 
 impl CommandKind {
-    /// Whether the command uses a feature that no node proposes below
-    /// [`Feature::Holds`](phalanx_levels::Feature::Holds).
-    #[must_use]
-    pub fn needs_holds_level(&self) -> bool {
-        let changes_headers = |settle: &Settle| settle.items.iter().any(|item| item.header_changes.is_some());
-        match self {
-            Self::Hold(_)
-            | Self::SetCredit(_)
-            | Self::CancelScheduled(_)
-            | Self::PullWaiting(_)
-            | Self::AssignSelected(_) => true,
-            Self::Receive(receive) => receive.held || receive.keep_deferred || receive.include_ready,
-            Self::Attach(attach) => {
-                attach.held || attach.selective || attach.credit.is_some() || attach.received_through != 0
-            }
-            Self::Settle(settle) => changes_headers(settle),
-            Self::Transaction(all) => {
-                !all.held_states.is_empty()
-                    || !all.cancels.is_empty()
-                    || all.settles.iter().any(changes_headers)
-            }
-            _ => false,
-        }
-    }
-
     /// The queue whose messages, consumers or schedules the command is about; `None` for commands of the
     /// catalog and its leader.
     #[must_use]

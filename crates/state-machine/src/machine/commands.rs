@@ -25,9 +25,11 @@ impl Machine {
         if !(self.migrations.is_empty() && self.restoring.is_none()) && self.concerns_moved_queue(kind) {
             return queue_migration::queue_moved();
         }
-        if !Feature::Holds.is_in(self.level) && kind.needs_holds_level() {
+        if !kind.is_known_at(self.level) {
             return Reply::Rejected(Rejection::Unsupported);
         }
+        let cut = kind.as_of(self.level);
+        let kind = cut.as_ref().unwrap_or(kind);
         match kind {
             CommandKind::Tick(_) => Reply::Done,
             CommandKind::TermStart(start) => self.start_term(*start, effects),
@@ -195,7 +197,7 @@ impl Machine {
         };
         let topic = queue.topic_uid().and_then(|topic| self.topics.get_mut(&topic)).map(Box::as_mut);
         let context = ApplyContext::new(now, effects, topic);
-        let renews = receive.renew_on_repeat && Feature::Ends.is_in(now.level);
+        let renews = receive.renew_on_repeat;
         match queue.reply_without_lease(&context, receive) {
             Some(Reply::Received { mut deliveries, repeated }) if renews && !deliveries.is_empty() => self
                 .with_queue(receive.uid, effects, |queue, context| {

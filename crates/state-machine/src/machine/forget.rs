@@ -2,13 +2,11 @@
 //!
 //! The times come from the leader, because they depend on the nodes' configuration and memory.
 
-use phalanx_levels::Feature;
-
 use super::{Machine, journal, mark_touched, queue_mut};
 use crate::command::{Forget, JournalChange, JournalForget};
 use crate::ids::{QueueUid, TimestampMs};
 use crate::limits::{DUE_PER_ENTRY_MAX, FORGET_PER_ENTRY_MAX, TOMBSTONE_KEPT_MIN_MS};
-use crate::reply::{Rejection, Reply};
+use crate::reply::Reply;
 
 impl Machine {
     /// Whether the command would have work to do at the machine time `now_ms`.
@@ -27,9 +25,6 @@ impl Machine {
     }
 
     pub(super) fn forget_past(&mut self, command: Forget) -> Reply {
-        if !Feature::Forgetting.is_in(self.level) {
-            return Reply::Rejected(Rejection::Unsupported);
-        }
         let mut budget = FORGET_PER_ENTRY_MAX;
         let uids: Vec<QueueUid> =
             self.queues_with_idle_producers(command, self.now_ms).take(DUE_PER_ENTRY_MAX).collect();

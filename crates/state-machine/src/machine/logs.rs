@@ -1,8 +1,6 @@
 //! Topics as Kafka-style logs of records with offsets: the commands `Append` and `TrimTopic`, and the view
 //! for reading.
 
-use phalanx_levels::Feature;
-
 use super::binding_transfer::Cascade;
 use super::{Isolation, LogView, Machine, invalid, mark_touched, queue_gone};
 use crate::command::{Append, AppendBatch, TrimTopic};
@@ -28,8 +26,7 @@ impl Machine {
         if !is_within_limits(&append.batches) {
             return invalid("more batches, messages, bytes or conditions than one append may have");
         }
-        let needs_level = append.batches.iter().any(AppendBatch::needs_transactions_level);
-        if needs_level && !Feature::LogTransactions.is_in(self.level) {
+        if !append.has_known_batches(self.level) {
             return Reply::Rejected(Rejection::Unsupported);
         }
         // Another producer has sent only the first part of a batch, and the rest must get the next offsets.
@@ -82,7 +79,7 @@ impl Machine {
         let now = self.apply_time();
         let Some(topic) = self.topics.get_mut(&trim.uid) else { return queue_gone() };
         mark_touched(&mut self.touched, topic);
-        let reports = trim.unread_end != 0 && Feature::Books.is_in(now.level);
+        let reports = trim.unread_end != 0;
         // A command that only reports unread records also succeeds on a topic that cannot be trimmed.
         let bounds = if reports && trim.before == 0 {
             Ok(topic.log_bounds())
@@ -95,12 +92,8 @@ impl Machine {
         bounds.map_or_else(Reply::Rejected, Reply::Trimmed)
     }
 
-    /// The rejection for a log command, if any. Below the feature level it is `Unsupported`, which is also
-    /// the reply of older replicas that do not know the command.
+    /// The rejection for a log command that names no topic.
     fn reject_log_command(&self, uid: QueueUid) -> Option<Reply> {
-        if !Feature::Offsets.is_in(self.level) {
-            return Some(Reply::Rejected(Rejection::Unsupported));
-        }
         if self.queues.contains_key(&uid) {
             return Some(invalid("only a topic has offsets"));
         }

@@ -6,8 +6,6 @@
 
 use std::ops::Bound;
 
-use phalanx_levels::Feature;
-
 use super::queues::members;
 use super::{Machine, invalid, mark_touched, queue_mut};
 use crate::command::{DropQueue, ForgetSources, Send, Transaction, Transferred};
@@ -103,9 +101,6 @@ impl Machine {
     }
 
     pub(super) fn forget_sources(&mut self, command: &ForgetSources) -> Reply {
-        if !Feature::FinishedTransfers.is_in(self.level) {
-            return Reply::Rejected(Rejection::Unsupported);
-        }
         if command.sources.len() > SOURCES_MAX {
             return invalid("more sources than a target can have");
         }

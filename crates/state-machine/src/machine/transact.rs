@@ -29,11 +29,7 @@ impl Machine {
         let Some(recording_queue) = queue_mut(&mut self.queues, &mut self.topics, command.uid) else {
             return queue_gone();
         };
-        // No node proposes this below the feature level. Ignoring the takes would leave their messages in two
-        // places.
-        if (!command.takes.is_empty() && !Feature::Take.is_in(self.level))
-            || (!command.staged.is_empty() && !Feature::LargeTransactions.is_in(self.level))
-        {
+        if !command.has_known_parts(self.level) {
             return Reply::Rejected(Rejection::Unsupported);
         }
         mark_touched(&mut self.touched, recording_queue);

@@ -6,14 +6,12 @@
 //!
 //! Invariant: a copy that was not proved equal is never opened.
 
-use phalanx_levels::Feature;
-
 use super::{Phase, RestoreState};
 use crate::command::CatchUp;
 use crate::invariants::ensure;
 use crate::limits::PREPARED_MESSAGES_MAX;
 use crate::machine::{Changes, LoadError, Machine, invalid};
-use crate::reply::{Rejection, Reply};
+use crate::reply::Reply;
 use crate::rows::{self, CopyState};
 
 impl RestoreState {
@@ -35,9 +33,6 @@ impl RestoreState {
 
 impl Machine {
     pub(in crate::machine) fn catch_up(&mut self, command: &CatchUp) -> Reply {
-        if !Feature::LiveMoves.is_in(self.level) {
-            return Reply::Rejected(Rejection::Unsupported);
-        }
         let Some(known) = self.restoring.as_mut().filter(|known| known.uids_above == command.migration_id)
         else {
             return invalid("another move has begun");

@@ -59,6 +59,8 @@ impl Machine {
                     // Any earlier plans belong to transactions that were rejected.
                     let first = planned.len().checked_sub(parts.sends.len()).ok_or("a send was refused")?;
                     let (sends, plans) = planned.drain(..).skip(first).unzip();
+                    // An older source has recorded the parts as it got them.
+                    let parts = parts.as_of(self.level).unwrap_or(parts);
                     self.execute(&Transaction { sends, ..parts }, plans, effects);
                 }
                 JournalChange::Remember(known) => {

@@ -45,7 +45,7 @@ impl Queue {
             Err(rejection) => return Reply::Rejected(rejection),
         };
         // Both of these read the state of the previous stream, which `consumers.attach` overwrites.
-        let seen_through = self.last_possibly_seen(number, attach, context.level);
+        let seen_through = self.last_possibly_seen(number, attach);
         let join_order = self.join_order_of(context, number);
         self.consumers.attach(number, attach, join_order);
         let group_window_before = self.consumers.get(number).map(|consumer| consumer.options.group_window);
@@ -58,10 +58,7 @@ impl Queue {
         if group_window_before != Some(options.group_window) {
             self.messages.refresh_offers_to(&mut self.consumers, number);
         }
-        self.expect_receipts(
-            number,
-            attach.receipts && attach.keep_leases && Feature::GroupWindow.is_in(context.level),
-        );
+        self.expect_receipts(number, attach.receipts && attach.keep_leases);
         self.consumers.begin_credit(number, attach.credit);
         let held = expand_ranges(&attach.in_flight);
         let lost = self.lost_tokens(context, number, &held);
@@ -123,9 +120,9 @@ impl Queue {
     /// The highest token that the application may have seen. Only the process that had the consumer's
     /// previous stream can rule any token out: another process with the same consumer id does not know what
     /// that stream delivered.
-    fn last_possibly_seen(&self, number: u64, attach: &Attach, level: u32) -> Token {
+    fn last_possibly_seen(&self, number: u64, attach: &Attach) -> Token {
         let previous = self.consumers.get(number).map_or(0, |consumer| consumer.incarnation);
-        match attach.progress.as_deref().filter(|_| Feature::ConsumerProgress.is_in(level)) {
+        match attach.progress.as_deref() {
             Some(progress)
                 if (progress.first_incarnation.max(1)..=attach.incarnation).contains(&previous) =>
             {
@@ -172,7 +169,7 @@ impl Queue {
     /// Ends a stream. A clean detach returns the consumer's messages at once. Otherwise its grace period
     /// starts.
     pub(crate) fn detach(&mut self, context: &mut ApplyContext<'_>, detach: &Detach) -> Reply {
-        if detach.process_gone && Feature::Restarts.is_in(context.level) {
+        if detach.process_gone {
             self.return_leases_of_process(context, detach.consumer);
             return Reply::Done;
         }
@@ -277,7 +274,7 @@ impl Queue {
             Err(rejection) => return Reply::Rejected(rejection),
         };
         self.consumers.set_window(number, window.window_messages, window.window_bytes);
-        if window.retire && Feature::RetiredConsumers.is_in(context.level) {
+        if window.retire {
             self.retire(number, context.now_ms);
         }
         self.assign(context);
@@ -304,25 +301,17 @@ impl Queue {
     }
 }
 
-/// The options of an attach. Those above the feature level are ignored, as older replicas ignore them.
 fn stream_options(attach: &Attach, level: u32) -> StreamOptions {
-    if !Feature::GatewayOptions.is_in(level) {
-        return StreamOptions::default();
-    }
-    let Attach { exclusive, keep_leases, priority, selective, .. } = *attach;
-    let group_window = if Feature::GroupWindow.is_in(level) { attach.group_window } else { 0 };
-    let resume_min_ms =
-        if Feature::GroupWindow.is_in(level) { attach.resume_min_ms.min(RESUME_MAX_MS) } else { 0 };
-    let retired = attach.retired && Feature::RetiredConsumers.is_in(level);
     StreamOptions {
-        exclusive: exclusive && !retired,
-        retired,
-        negative_priority: if Feature::RetiredConsumers.is_in(level) { attach.negative_priority } else { 0 },
-        keep_leases,
-        prioritized: priority > 0,
-        selective,
-        group_window,
-        resume_min_ms,
+        exclusive: attach.exclusive && !attach.retired,
+        retired: attach.retired,
+        negative_priority: attach.negative_priority,
+        keep_leases: attach.keep_leases,
+        // Below this level, a priority only chooses the single active consumer.
+        prioritized: attach.priority > 0 && Feature::GatewayOptions.is_in(level),
+        selective: attach.selective,
+        group_window: attach.group_window,
+        resume_min_ms: attach.resume_min_ms.min(RESUME_MAX_MS),
     }
 }
 

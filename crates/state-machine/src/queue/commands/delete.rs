@@ -24,17 +24,13 @@ impl Queue {
         if delete.sequences.len() > DELETE_MESSAGES_MAX {
             return invalid(format!("{} sequences, at most {DELETE_MESSAGES_MAX}", delete.sequences.len()));
         }
-        // Ignore the caller's reason below the feature level: older replicas would not add to their total of
-        // acks.
-        let named =
-            if Feature::Books.is_in(context.level) { delete.end_reason() } else { EndReason::Unspecified };
         let mut removed = Vec::new();
         let mut leased = Vec::new();
         for &sequence in &delete.sequences {
             match self.messages.get(sequence).map(|slot| slot.state) {
                 Some(SlotState::Leased) => leased.push(sequence),
                 Some(state) if self.may_remove(state) => {
-                    self.remove_unleased(sequence, named.or(EndReason::Deleted), context.level);
+                    self.remove_unleased(sequence, delete.end_reason().or(EndReason::Deleted), context.level);
                     removed.push(sequence);
                 }
                 Some(_) | None => {}

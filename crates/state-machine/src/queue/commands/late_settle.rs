@@ -29,13 +29,8 @@ impl Queue {
         late: LateAck,
     ) -> SettleResult {
         let SettleOutcome { token, result } = ordinary;
-        let first_level = match item.action() {
-            SettleAction::Ack => Feature::GatewayOptions.level(),
-            SettleAction::Nack => Feature::ReceiverOptions.level(),
-            _ => return result,
-        };
         let was_returned = matches!(result, SettleResult::LeaseOver | SettleResult::Nacked);
-        if !was_returned || context.level < first_level {
+        if !was_returned || !matches!(item.action(), SettleAction::Ack | SettleAction::Nack) {
             return result;
         }
         // The sequence alone does not identify the message: an earlier queue of this name had the same

@@ -4,8 +4,6 @@
 //! memory in slices. Only a purge that must keep some messages removes the others one by one, a bounded
 //! number in each command.
 
-use phalanx_levels::Feature;
-
 use crate::books::EndReason;
 use crate::command::Purge;
 use crate::ids::Sequence;
@@ -49,7 +47,6 @@ impl Queue {
         context: &mut ApplyContext<'_>,
         purge: Purge,
     ) -> (Reply, Option<DeferredFree>) {
-        let purge = if !Feature::GatewayOptions.is_in(context.level) { Purge::all(purge.uid) } else { purge };
         if purge.keep_in_flight && self.subscription().is_some() {
             let why = "a purge of a subscription cannot keep the messages in flight";
             return (Reply::Rejected(Rejection::Invalid(why.into())), None);

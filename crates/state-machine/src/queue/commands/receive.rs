@@ -156,7 +156,7 @@ impl Queue {
             Some(first)
         };
         let deliveries = self.deliver_batch(context, receive, number, first, &mut source);
-        self.leave_dead_letters_to_receives(receive, &deliveries, context.level);
+        self.leave_dead_letters_to_receives(receive, &deliveries);
         // The tokens are consecutive, so the first one and the count identify them all.
         if let Some(delivery) = deliveries.first() {
             let count = deliveries.len() as u32;
@@ -308,7 +308,7 @@ impl Queue {
                 break;
             }
             let run = if source.is_by_sequence() {
-                self.unpark_for(receive, sequence, context.level);
+                self.unpark_for(receive, sequence);
                 Run::of(sequence)
             } else if receive.dead_letter_at_receive {
                 // Each message must be checked for exhausted attempts, and after a load such a message may be

@@ -1,9 +1,5 @@
 //! Options with which a receive, instead of a timer, decides when a message or a lease ends:
 //! `expire_deferred`, `dead_letter_at_receive` and `renew_on_repeat`.
-//!
-//! Below [`Feature::Ends`] they are ignored, as older replicas ignore them.
-
-use phalanx_levels::Feature;
 
 use super::receive_parked::ReceiveSource;
 use crate::command::Receive;
@@ -37,9 +33,6 @@ impl Queue {
         receive: &Receive,
         sequence: Sequence,
     ) -> Option<LeaveReason> {
-        if !Feature::Ends.is_in(context.level) {
-            return None;
-        }
         if receive.expire_deferred && self.expiry(sequence).is_some_and(|end_ms| end_ms <= context.now_ms) {
             return Some(LeaveReason::Expired);
         }
@@ -53,17 +46,16 @@ impl Queue {
 
     /// Unparks a message that a receive has named, if it is parked. It loses its expiry, unless the receive
     /// has `expire_deferred`.
-    pub(super) fn unpark_for(&mut self, receive: &Receive, sequence: Sequence, level: u32) {
-        let keeps_expiry = receive.expire_deferred && Feature::Ends.is_in(level);
-        if self.messages.unpark(&mut self.consumers, sequence) && !keeps_expiry {
+    pub(super) fn unpark_for(&mut self, receive: &Receive, sequence: Sequence) {
+        if self.messages.unpark(&mut self.consumers, sequence) && !receive.expire_deferred {
             self.messages.replace_expiry(sequence, None);
         }
     }
 
     /// Flags the new leases of a receive with `dead_letter_at_receive`, so that their end does not
     /// dead-letter the message. The next receive does that.
-    pub(super) fn leave_dead_letters_to_receives(&mut self, receive: &Receive, new: &[Delivery], level: u32) {
-        if receive.dead_letter_at_receive && receive.sequences.is_empty() && Feature::Ends.is_in(level) {
+    pub(super) fn leave_dead_letters_to_receives(&mut self, receive: &Receive, new: &[Delivery]) {
+        if receive.dead_letter_at_receive && receive.sequences.is_empty() {
             for delivery in new {
                 self.messages.leave_dead_letter_to_receive(delivery.token);
             }

@@ -129,7 +129,7 @@ impl Queue {
                 };
                 return Err(Rejection::Invalid(text.into()));
             }
-            if Feature::GroupModes.is_in(level) && item.ack_order() != AckOrder::Any {
+            if item.ack_order() != AckOrder::Any {
                 return Err(Rejection::Invalid("the acks of a transaction have no ack_order".into()));
             }
             for TokenRange { first: token, .. } in &item.tokens {
@@ -275,7 +275,6 @@ impl Queue {
             SettleAction::Reject => {
                 self.end_and_reject(token, context.now_ms, context.level);
                 if let Some(details) = &item.reject_details
-                    && Feature::GatewayOptions.is_in(context.level)
                     && details.len() <= REJECT_DETAILS_STORED_BYTES_MAX
                 {
                     self.messages.set_reject_details(sequence, details);
@@ -294,7 +293,7 @@ impl Queue {
                 self.end_and_return(context, token, ReturnReason::ConsumerClosed, Some(until_ms));
                 SettleResult::Nacked
             }
-            SettleAction::Defer if item.failed && Feature::FailedParks.is_in(context.level) => {
+            SettleAction::Defer if item.failed => {
                 self.end_and_park_failed(token, context.now_ms);
                 SettleResult::Nacked
             }

@@ -6,8 +6,6 @@
 //! later lease of the group, and the message is redelivered. Once the earlier messages have left, the ack
 //! takes effect.
 
-use phalanx_levels::Feature;
-
 use crate::books::EndReason;
 use crate::command::{AckOrder, SettleAction, SettleItem};
 use crate::ids::Token;
@@ -32,7 +30,6 @@ impl Queue {
         }
         let is_early = item.ack_order() != AckOrder::Any
             && item.action() == SettleAction::Ack
-            && Feature::GroupModes.is_in(context.level)
             && self.messages.has_earlier_in_group(lease.sequence);
         if !is_early {
             return None;

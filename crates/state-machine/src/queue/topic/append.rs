@@ -56,7 +56,7 @@ impl Queue {
             return Ok(repeated);
         }
         let is_marker = batch.marker() != Marker::None;
-        let mut plan = if is_marker || batch.ignores_limits && Feature::IgnoredLimits.is_in(context.level) {
+        let mut plan = if is_marker || batch.ignores_limits {
             self.check_append(batch, record_count, BODY_BYTES_MAX)?;
             self.plan_ignoring_limits(&batch.send, context.now())?
         } else {

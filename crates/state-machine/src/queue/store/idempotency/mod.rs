@@ -245,8 +245,7 @@ impl Idempotency {
         context: &ApplyContext<'_>,
     ) {
         let given = RememberedReceive { consumer: receive.consumer, first, count };
-        let wanted_ms = if Feature::ReceiverOptions.is_in(context.level) { receive.remember_ms } else { 0 };
-        let window_ms = wanted_ms.clamp(REQUEST_WINDOW_MS, RECEIVE_WINDOW_MAX_MS);
+        let window_ms = receive.remember_ms.clamp(REQUEST_WINDOW_MS, RECEIVE_WINDOW_MAX_MS);
         let expires_ms = context.now_ms.saturating_add(window_ms);
         self.receive_requests.insert(receive.request, expires_ms, &given, context.now_ms);
     }
