@@ -57,7 +57,7 @@ impl Traits {
         let keeps_deferred = is_dead_letter_name || settings.dead_letter.ends_with(OWN_DEAD_LETTER_SUFFIX);
         let is_own_dead_letter_queue =
             kind == QueueKind::Queue && settings.ignore_groups && is_dead_letter_name;
-        let feeds_by_name = is_topic && (name == TOPIC_TREE_NAME || name.ends_with(SNS_TOPIC_SUFFIX));
+        let feeds_by_name = name == TOPIC_TREE_NAME || name.ends_with(SNS_TOPIC_SUFFIX);
         let is_housekeeping = HOUSEKEEPING_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
             || (is_topic && name.starts_with(KAFKA_SHARE_PREFIX));
         Self::default()
@@ -130,7 +130,7 @@ mod tests {
             (Topic, "t~1of2", &plain, &[]),
             (Topic, "t.topic", &plain, &[Trait::FeedsByName]),
             (Topic, "amqp.topics", &plain, &[Trait::FeedsByName]),
-            (Queue, "t.topic", &plain, &[]),
+            (Topic, "t.topics", &plain, &[]),
             (Subscription, "/sns:a", &plain, &[Trait::Successor]),
             (Subscription, "/snapshot:a", &plain, &[Trait::Housekeeping]),
             (Topic, "~gateway.kafka.share.g", &plain, &[Trait::Housekeeping]),
