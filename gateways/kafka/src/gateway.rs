@@ -17,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 use crate::brokers::{Brokers, Network};
 use crate::config::Settings;
 use crate::connection;
-use crate::coordinator::{self, CoordinatorSlot, StagedTransactions};
+use crate::coordinator::{self, CoordinatorSlot};
 use crate::fetch_sessions::FetchSessions;
 use crate::group_configs::GroupConfigs;
 use crate::health::HealthMonitor;
@@ -28,6 +28,7 @@ use crate::partitions::{BatchOpener, LogEnds};
 use crate::share::ShareSessions;
 use crate::share::lifecycle::GroupLocks;
 use crate::topics::Topics;
+use crate::upgrade::StagedTransactions;
 
 /// Serves clients of Apache Kafka.
 pub struct KafkaGateway(Arc<GatewayState>);

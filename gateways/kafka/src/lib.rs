@@ -14,6 +14,7 @@
 //! | `share/` | share groups: their request handlers, and the locks of individual records |
 //! | `acl/` | the translation between Kafka's ACLs and the cluster's access rules |
 //! | `objects/` | topics and groups for the console, the command line, `export` and `apply` |
+//! | `upgrade/` | what only older clusters and their objects need |
 //!
 //! Partition `P` of the topic `NAME` is the Phalanx topic `NAME~P`, which this crate calls its *log*. Any
 //! gateway serves any partition. One gateway of the cluster coordinates all groups and transactions, and
@@ -42,6 +43,7 @@ mod partitions;
 mod share;
 mod start;
 mod topics;
+mod upgrade;
 
 pub use config::Settings;
 pub use gateway::KafkaGateway;

@@ -87,7 +87,7 @@ impl Gateway for KafkaGateway {
     }
 
     fn preview_upgrade(client: Client, step: LevelStep) -> UpgradePreview {
-        Box::pin(crate::topics::preview_upgrade(client, step))
+        Box::pin(crate::upgrade::preview_upgrade(client, step))
     }
 
     fn owner_of(stored: &Stored, annotations: &Annotations) -> Option<Owner> {

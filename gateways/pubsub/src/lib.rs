@@ -9,6 +9,7 @@
 //! | `topics`, `subscriptions`, `snapshots`, `schemas`, `iam` | the resources, with a handler for each call |
 //! | `objects/` | what operators see, export and apply |
 //! | `publish`, `pull`, `streaming_pull`, `acks`, `push` | the path of messages |
+//! | `push/upgrade/` | what only the push configs of older clusters need |
 //!
 //! The gateway keeps only caches and open streams, so any node can serve any client. It knows the public API
 //! of Phalanx, and not the server.

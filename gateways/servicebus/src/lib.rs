@@ -12,6 +12,7 @@
 //! | `address.rs`, `entity`, `rules` | queues, topics, subscriptions and their rules as objects of Phalanx |
 //! | `objects/` | what operators see, export and apply |
 //! | `admin`, `emulator` | the administration API; the `Config.json` of Microsoft's emulator |
+//! | `upgrade/` | what a higher feature level means for the entities that exist |
 //!
 //! The gateway keeps only caches and what ends with a connection, so any node can serve any client. It knows
 //! the public API of Phalanx, and not the server.
@@ -45,6 +46,7 @@ mod sessions;
 mod start;
 mod state;
 mod transactions;
+mod upgrade;
 mod xml;
 
 pub use config::Settings;

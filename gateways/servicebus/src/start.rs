@@ -56,7 +56,7 @@ impl Gateway for ServiceBusGateway {
     }
 
     fn preview_upgrade(client: Client, step: LevelStep) -> UpgradePreview {
-        Box::pin(crate::entity::preview_upgrade(client, step))
+        Box::pin(crate::upgrade::preview_upgrade(client, step))
     }
 
     fn owner_of(stored: &Stored, annotations: &Annotations) -> Option<Owner> {

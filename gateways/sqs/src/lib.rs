@@ -8,6 +8,7 @@
 //! | `queue/` | names, ARNs and attributes of queues, and where they are kept |
 //! | `actions/` | the actions of SQS, a file for each group |
 //! | `sns/` | topics, subscriptions, and the relays that deliver for them |
+//! | `sns/upgrade/` | what only older objects need: subscriptions that are bindings |
 //! | `objects/` | what operators see, export and apply |
 //! | `move_runner.rs` | runs move tasks |
 //!

@@ -54,7 +54,7 @@ impl Gateway for SqsGateway {
     }
 
     fn preview_upgrade(client: Client, step: LevelStep) -> UpgradePreview {
-        Box::pin(sns::bindings::preview_upgrade(client, step))
+        Box::pin(sns::upgrade::bindings::preview_upgrade(client, step))
     }
 
     fn owner_of(stored: &Stored, annotations: &Annotations) -> Option<Owner> {

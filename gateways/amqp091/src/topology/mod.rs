@@ -14,11 +14,11 @@
 //! | `policies/` | arguments for many queues at once | `PolicyApplier` | `Policies` |
 //! | `keys/` | which arguments and policy keys are accepted | | |
 //! | `sweep/` | removing what was left behind | `Sweeper` | |
+//! | `upgrade/` | arguments that an earlier release has only stored | | |
 
 pub(crate) mod arguments;
 mod dead_letters;
 mod delays;
-mod dormant;
 mod errors;
 mod host;
 pub(crate) mod keys;
@@ -33,6 +33,7 @@ mod session;
 mod sweep;
 #[cfg(test)]
 mod tests;
+mod upgrade;
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -50,7 +51,6 @@ use crate::error::{ReplyCode, ReplyError};
 use crate::users::UserRecords;
 pub(crate) use dead_letters::{LEAVING_WAIT, RefusedMessages, dead_letter_queues, wait_for_dead_letters};
 pub(crate) use delays::{DELAY_QUEUE, Delay};
-pub(crate) use dormant::preview_upgrade;
 pub(crate) use errors::without_line_ends;
 use errors::{Result, precondition_failed};
 use host::VirtualHost;
@@ -65,6 +65,7 @@ pub(crate) use records::Destination;
 use records::{Entry, HostSettings};
 pub(crate) use routing::{ExchangeDeclaration, Explanation, RoutingStep};
 pub(crate) use session::Session;
+pub(crate) use upgrade::preview_upgrade;
 
 /// The virtual host that always exists. It has the records of the others.
 pub(crate) const ROOT: &str = "/";

@@ -11,9 +11,9 @@ use crate::acl::operations::DELETE_TOPIC;
 use crate::codec::ErrorCode;
 use crate::codec::messages::*;
 use crate::connection::Session;
-use crate::coordinator::Barrier;
 use crate::error::Refusal;
 use crate::topics::KafkaTopic;
+use crate::upgrade::Barrier;
 
 // Special timestamps of `ListOffsets`.
 const LATEST: i64 = -1;

@@ -14,11 +14,11 @@ use super::record_limits;
 use crate::codec::ErrorCode;
 use crate::codec::messages::*;
 use crate::connection::Session;
-use crate::coordinator::stage;
 use crate::error::Refusal;
 use crate::limits::BATCH_BYTES_MAX;
 use crate::partitions::{CheckedBatch, Destination, Stored};
 use crate::topics::KafkaTopic;
+use crate::upgrade::stage;
 
 /// The base offset reported for staged records, whose offsets are unknown until they are committed. Most
 /// clients count up from the base offset, so -1 would give the second record the offset 0.

@@ -21,12 +21,12 @@ use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use super::rows::Row;
-use super::stage::SEQUENCE_MODULUS;
 use crate::codec::ErrorCode;
 use crate::limits::BATCH_BYTES_MAX;
+use crate::partitions::SEQUENCE_MODULUS;
 
-pub(super) const TOPIC: &str = "~gateway.kafka.coordinator";
-pub(super) const OWNER_KEY: &str = "owner";
+pub(crate) const TOPIC: &str = "~gateway.kafka.coordinator";
+pub(crate) const OWNER_KEY: &str = "owner";
 /// The key that is written only to verify that this gateway is still the owner.
 const PROBE_KEY: &str = "probe";
 /// Maximum rows in one write. The first row of a write is exempt from the byte limit.

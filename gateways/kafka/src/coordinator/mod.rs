@@ -4,7 +4,6 @@
 //! request changes the state in memory, and gets its response once the journal has all changes up to that
 //! point. If a write fails, the state is dropped and reloaded from the journal.
 
-mod barrier;
 pub(crate) mod commits;
 pub(crate) mod consumers;
 mod deleted_topics;
@@ -12,15 +11,14 @@ mod embedded;
 mod group;
 mod groups;
 mod join;
-mod journal;
+pub(crate) mod journal;
 pub(crate) mod lag;
 mod membership;
 mod missed;
 pub(crate) mod progress;
-mod rows;
+pub(crate) mod rows;
 pub(crate) mod share;
 pub(crate) mod snapshot;
-pub(crate) mod stage;
 pub(crate) mod transactions;
 
 use std::collections::HashMap;
@@ -33,7 +31,6 @@ use phalanx_levels::Feature;
 use tokio::sync::{Notify, oneshot, watch};
 use tokio::time::{Instant, sleep, timeout};
 
-pub(crate) use self::barrier::{Barrier, StagedTransactions};
 use self::group::Group;
 pub(crate) use self::group::MemberClaim;
 pub(crate) use self::join::{Join, Joiner};

@@ -3,18 +3,18 @@
 use bytes::Bytes;
 use phalanx_client::limits::GROUP_BYTES_MAX;
 
-use super::stage::partition_hash;
 use crate::group_configs::hex_digest;
+use crate::upgrade::stage::partition_hash;
 
 /// The body of a journal message. Exactly one field is set, and it determines the message's ordering key.
 #[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct Row {
+pub(crate) struct Row {
     #[prost(message, optional, tag = "1")]
     pub(super) group: Option<GroupRow>,
     #[prost(message, optional, tag = "2")]
     pub(super) offset: Option<OffsetRow>,
     #[prost(message, optional, tag = "3")]
-    pub(super) transaction: Option<TransactionRow>,
+    pub(crate) transaction: Option<TransactionRow>,
     /// Written from feature level 9 on.
     #[prost(message, optional, tag = "4")]
     pub(super) consumer: Option<ConsumerRow>,
@@ -176,58 +176,58 @@ pub(crate) struct OffsetRow {
 
 /// A transactional id and its current transaction.
 #[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct TransactionRow {
+pub(crate) struct TransactionRow {
     #[prost(string, tag = "1")]
-    pub(super) id: String,
+    pub(crate) id: String,
     #[prost(int64, tag = "2")]
-    pub(super) producer_id: i64,
+    pub(crate) producer_id: i64,
     #[prost(int32, tag = "3")]
-    pub(super) epoch: i32,
+    pub(crate) epoch: i32,
     #[prost(uint32, tag = "4")]
-    pub(super) timeout_ms: u32,
+    pub(crate) timeout_ms: u32,
     #[prost(enumeration = "TransactionPhase", tag = "5")]
-    pub(super) phase: i32,
+    pub(crate) phase: i32,
     /// When the phase began, in milliseconds since the Unix epoch.
     #[prost(uint64, tag = "6")]
-    pub(super) since_ms: u64,
+    pub(crate) since_ms: u64,
     /// The number of staged transactions that were committed under this producer id.
     #[prost(uint32, tag = "7")]
-    pub(super) commit_count: u32,
+    pub(crate) commit_count: u32,
     /// The offset in the stage at which the current transaction begins.
     #[prost(uint64, tag = "8")]
-    pub(super) stage_start: u64,
+    pub(crate) stage_start: u64,
     /// The offset in the stage at which the transaction ends, once it is committing.
     #[prost(uint64, tag = "9")]
-    pub(super) stage_end: u64,
+    pub(crate) stage_end: u64,
     /// The group offsets that the transaction commits.
     #[prost(message, repeated, tag = "10")]
-    pub(super) offsets: Vec<OffsetRow>,
+    pub(crate) offsets: Vec<OffsetRow>,
     /// Stages of earlier epochs that may still exist.
     #[prost(string, repeated, tag = "11")]
-    pub(super) old_stages: Vec<String>,
+    pub(crate) old_stages: Vec<String>,
     /// The previous epoch, if its producer may still ask for the next one because no other producer has
     /// replaced it.
     #[prost(int32, optional, tag = "12")]
-    pub(super) resumable_epoch: Option<i32>,
+    pub(crate) resumable_epoch: Option<i32>,
     /// The journal's uid when the producer id was issued, or 0 if unknown.
     #[prost(uint64, tag = "13")]
-    pub(super) journal_uid: u64,
+    pub(crate) journal_uid: u64,
     /// The partitions that were added to a staged transaction. Absent below feature level 9.
     #[prost(message, optional, tag = "14")]
-    pub(super) partitions: Option<PartitionSet>,
+    pub(crate) partitions: Option<PartitionSet>,
     /// The number by which partitions identify the current or last transaction, or 0 while transactions are
     /// staged. This field and `topics` are written from feature level 10 on.
     #[prost(uint64, tag = "15")]
-    pub(super) number: u64,
+    pub(crate) number: u64,
     /// The partitions that need a marker for the current transaction, sorted by topic.
     #[prost(message, repeated, tag = "16")]
-    pub(super) topics: Vec<TransactionTopicRow>,
+    pub(crate) topics: Vec<TransactionTopicRow>,
     /// The producer id of `resumable_epoch`, if that id was replaced because its epochs were exhausted.
     #[prost(int64, optional, tag = "17")]
-    pub(super) resumable_producer_id: Option<i64>,
+    pub(crate) resumable_producer_id: Option<i64>,
     /// When this producer's current or last transaction began, in milliseconds since the Unix epoch.
     #[prost(uint64, optional, tag = "18")]
-    pub(super) begun_ms: Option<u64>,
+    pub(crate) begun_ms: Option<u64>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -244,14 +244,14 @@ pub(crate) struct TransactionTopicRow {
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct PartitionSet {
+pub(crate) struct PartitionSet {
     /// The [`partition_hash`] of each partition, sorted.
     #[prost(fixed64, repeated, tag = "1")]
     pub(super) hashes: Vec<u64>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
-pub(super) enum TransactionPhase {
+pub(crate) enum TransactionPhase {
     /// This epoch has had no transaction.
     Unused = 0,
     Open = 1,
@@ -294,7 +294,7 @@ impl OffsetRow {
 
 impl TransactionRow {
     /// Whether the partition is part of the transaction. `None` if the row does not list its partitions.
-    pub(super) fn has_partition(&self, topic: &str, partition: i32) -> Option<bool> {
+    pub(crate) fn has_partition(&self, topic: &str, partition: i32) -> Option<bool> {
         if self.is_staged() {
             return Some(
                 self.partitions.as_ref()?.hashes.binary_search(&partition_hash(topic, partition)).is_ok(),
@@ -305,11 +305,11 @@ impl TransactionRow {
         Some(named.any(|known| known.partitions.binary_search(&partition).is_ok()))
     }
 
-    pub(super) fn is_staged(&self) -> bool {
+    pub(crate) fn is_staged(&self) -> bool {
         self.number == 0
     }
 
-    pub(super) fn key(id: &str) -> Bytes {
+    pub(crate) fn key(id: &str) -> Bytes {
         fitted_key(format!("transaction/{id}"))
     }
 }

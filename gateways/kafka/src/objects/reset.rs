@@ -18,13 +18,14 @@ use super::reset_target::{FORMS, Target, Targets, parse_offsets, parse_partition
 use super::{FIGURES_WAIT_MAX, check_inputs, counted};
 use crate::api::{in_order, positions};
 use crate::connection::Session;
+use crate::coordinator::OffsetRow;
 use crate::coordinator::lag::ConsumedTopics;
 use crate::coordinator::snapshot::GroupSnapshot;
-use crate::coordinator::{Barrier, OffsetRow};
 use crate::limits::CALLS_PER_REQUEST_MAX;
 use crate::share::ShareProgress;
 use crate::share::lifecycle::LockedGroup;
 use crate::topics::KafkaTopic;
+use crate::upgrade::Barrier;
 
 /// What a reset does in one partition.
 struct OffsetChange {

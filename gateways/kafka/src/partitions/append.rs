@@ -13,10 +13,10 @@ use phalanx_levels::Feature;
 
 use super::{parts, transactional};
 use crate::codec::ErrorCode;
-use crate::coordinator::stage;
 use crate::error::Refusal;
 use crate::gateway::GatewayState;
 use crate::topics::KafkaTopic;
+use crate::upgrade::stage;
 
 /// Approximate overhead of a record or a header, in memory and in a call.
 pub(super) const OVERHEAD_BYTES: usize = 128;

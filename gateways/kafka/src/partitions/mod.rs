@@ -16,3 +16,9 @@ pub(crate) use append::{CheckedBatch, Destination, Stored, append_all};
 pub(crate) use lanes::AppendLanes;
 pub(crate) use log_ends::LogEnds;
 pub(crate) use opener::BatchOpener;
+
+/// Set in the producer ids under which the gateway itself appends, such as for the parts of a batch. Clients'
+/// producer ids are not negative, so they never have this bit.
+pub(crate) const CARRIER_BIT: u64 = 1 << 63;
+/// Record sequence numbers wrap at this value.
+pub(crate) const SEQUENCE_MODULUS: u32 = 1 << 31;

@@ -14,9 +14,9 @@ use tokio::time::Instant;
 
 use super::append::{OVERHEAD_BYTES, append, refusal};
 use super::transactional::confirm_repetition;
+use super::{CARRIER_BIT, SEQUENCE_MODULUS};
 use super::{CheckedBatch, Destination, Stored};
 use crate::codec::ErrorCode;
-use crate::coordinator::stage::{CARRIER_BIT, SEQUENCE_MODULUS};
 use crate::error::Refusal;
 use crate::gateway::GatewayState;
 

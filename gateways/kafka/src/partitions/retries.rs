@@ -9,8 +9,8 @@ use std::collections::HashMap;
 
 use phalanx_client::ProducerSequence;
 
+use super::SEQUENCE_MODULUS;
 use crate::codec::ErrorCode;
-use crate::coordinator::stage::SEQUENCE_MODULUS;
 use crate::error::Refusal;
 use crate::limits::PARTITIONS_MAX;
 

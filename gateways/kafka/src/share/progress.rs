@@ -11,10 +11,10 @@ use super::store::{Position, PositionRow, ShareStore};
 use crate::api::positions;
 use crate::codec::{ErrorCode, Uuid};
 use crate::connection::Session;
-use crate::coordinator::Barrier;
 use crate::error::Refusal;
 use crate::group_configs::OffsetReset;
 use crate::topics::KafkaTopic;
+use crate::upgrade::Barrier;
 
 #[derive(Clone, Copy)]
 pub(crate) struct ShareProgress {

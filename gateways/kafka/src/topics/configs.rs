@@ -54,7 +54,7 @@ pub(crate) struct TopicConfigs {
     pub(super) retention_check_ms: Option<u64>,
     /// The names of the limits that have no effect until they are set again.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
-    pub(super) dormant: BTreeSet<String>,
+    pub(crate) dormant: BTreeSet<String>,
 }
 
 impl TopicConfigs {
@@ -300,7 +300,7 @@ impl TopicConfigs {
     }
 
     /// The value of a numeric limit. A negative value means no limit, and is returned as `u64::MAX`.
-    pub(super) fn limit(&self, name: &str) -> u64 {
+    pub(crate) fn limit(&self, name: &str) -> u64 {
         self.get(name).parse().unwrap_or(u64::MAX)
     }
 }

@@ -7,13 +7,13 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use parking_lot::RwLock;
+use ring::digest::{SHA256, digest};
 use tokio::sync::Mutex;
 use tokio::time::timeout;
 
 use super::cache::TOPICS_MAX;
 use super::{KafkaTopic, Topics};
 use crate::codec::{ErrorCode, Uuid};
-use crate::coordinator::stage::hash;
 use crate::error::Refusal;
 
 /// Timeout for listing the topics. The other topics of a request must not be delayed for long.
@@ -94,6 +94,13 @@ impl Topics {
         let by_hash = self.cache.names.by_hash.read();
         ids.iter().map(|id| by_hash.get(&name_hash(*id)).cloned().ok_or(error)).collect()
     }
+}
+
+/// The hash of a name in stored ids.
+pub(crate) fn hash(text: &str) -> u64 {
+    u64::from_be_bytes(
+        *digest(&SHA256, text.as_bytes()).as_ref().first_chunk().expect("a digest has 32 bytes"),
+    )
 }
 
 #[cfg(test)]

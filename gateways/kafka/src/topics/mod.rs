@@ -8,12 +8,11 @@ mod cache;
 mod changes;
 pub(crate) mod configs;
 pub(crate) mod defaults;
-mod dormant;
 mod ids;
 pub(crate) mod known;
 pub(crate) mod pattern;
 mod retention;
-mod upgrade;
+mod upkeep;
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
@@ -28,20 +27,19 @@ use tokio::time::Instant;
 use self::cache::TopicCache;
 pub use self::changes::TOPIC_ID_ANNOTATION;
 use self::configs::TopicConfigs;
-pub(crate) use self::dormant::preview_upgrade;
-pub(crate) use self::ids::uuid_of;
+pub(crate) use self::ids::{hash, uuid_of};
 use crate::codec::{ErrorCode, Uuid};
 use crate::error::Refusal;
 
 /// The kind of the catalog records. Their keys are the topic names.
-const KIND: &str = "~gateway.kafka.topic";
+pub(crate) const KIND: &str = "~gateway.kafka.topic";
 /// Maximum bytes of a topic name. With `~` and a partition number appended, it is still a valid Phalanx name.
 const NAME_BYTES_MAX: usize = 249;
 
 /// The value of a topic's catalog record, as JSON. This is a stored format: fields may only be added.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-struct TopicRow {
+pub(crate) struct TopicRow {
     /// A random id. A later topic of the same name has a different one.
     id: u64,
     /// The desired number of partitions.
@@ -49,13 +47,13 @@ struct TopicRow {
     /// The number of partitions that exist.
     ready: i32,
     #[serde(flatten)]
-    configs: TopicConfigs,
+    pub(crate) configs: TopicConfigs,
     /// Whether the partitions may not match this row yet. Any gateway that sees this finishes the change.
     changing: bool,
-    deleting: bool,
+    pub(crate) deleting: bool,
     /// The feature level that the partitions' settings were computed for, or 0 below level 9.
     #[serde(skip_serializing_if = "is_zero")]
-    level: u32,
+    pub(crate) level: u32,
 }
 
 #[derive(Debug)]
@@ -84,7 +82,7 @@ pub(crate) struct KafkaTopic {
 
 pub(crate) struct Topics {
     own: Client,
-    features: Features,
+    pub(crate) features: Features,
     retention_check_ms: u64,
     cache: TopicCache,
     /// Drops topics from the cache when their records change.
@@ -271,7 +269,7 @@ fn is_zero(number: &u32) -> bool {
 }
 
 /// The row as it is stored. [`Topics::decode`] also finds its dormant limits.
-fn decode_row(record: &Record) -> Result<TopicRow, Error> {
+pub(crate) fn decode_row(record: &Record) -> Result<TopicRow, Error> {
     serde_json::from_slice(&record.value)
         .map_err(|error| Error::Invalid { message: format!("the record of topic {}: {error}", record.key) })
 }

@@ -75,7 +75,7 @@ pub(crate) async fn run(state: Arc<State>) {
             state.push.registrations.follow(),
             supervise(&state),
             state.push.failures.run(),
-            Box::pin(registration::adopt_earlier(&state))
+            Box::pin(upgrade::adopt_earlier(&state))
         );
     };
     state.shutdown.run_until_cancelled(follow).await;

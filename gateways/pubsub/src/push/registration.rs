@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use phalanx_client::{AccessAction, Error, Record};
+use phalanx_client::{AccessAction, Record};
 use phalanx_gateway::push::{Endpoint, PushError, URL_BYTES_MAX, has_mask};
 use phalanx_gateway::{RecordTable, Resource};
 use phalanx_levels::Feature;
@@ -33,8 +33,6 @@ const PROJECT_MAX: usize = 1_000;
 /// Room beyond both limits for registrations that replace others.
 const REPLACEMENTS_MAX: usize = 100;
 const EMAIL_BYTES_MAX: usize = 254;
-/// Pause before [`adopt_earlier`] looks again.
-const ADOPTION_PAUSE: Duration = Duration::from_secs(5);
 
 /// Stored.
 #[derive(Clone, Deserialize, Serialize)]
@@ -47,9 +45,9 @@ pub(super) struct Registration {
     pub(super) payload: Payload,
     pub(super) identity: Option<Identity>,
     /// Whether, as at Google, the caller needs its permissions only to set the config. A registration from
-    /// below feature level 10 gets this from [`adopt_earlier`].
+    /// below feature level 10 gets this from `upgrade/adoption.rs`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    outlives_caller: bool,
+    pub(super) outlives_caller: bool,
 }
 
 /// Stored.
@@ -168,44 +166,6 @@ pub(crate) async fn unregister(call: &Call, name: &SubscriptionName, id: &str) {
         let _ = records.delete(KIND, id, Some(record.version)).await;
     }
     sleep(STALENESS_MAX).await;
-}
-
-/// Frees the registrations from below feature level 10 of their callers, also after a restore. That needs the
-/// caller's right, so that an upgrade resumes no push that an operator has revoked. Never returns.
-pub(super) async fn adopt_earlier(state: &State) {
-    let directory = state.callers.directory();
-    let is_due = |registration: &Registration| {
-        registration.receiver().is_some_and(|caller| {
-            let queue = queue_of(&registration.name(state).native());
-            let resource = Resource::Name { namespace: &registration.namespace, name: &queue };
-            directory.is_proof_required()
-                && directory.is_current()
-                && directory.allows(caller, AccessAction::Receive, resource, None)
-        })
-    };
-    loop {
-        sleep(ADOPTION_PAUSE).await;
-        let ids: Vec<String> = {
-            let registrations = state.push.registrations.read();
-            registrations.by_id.iter().filter(|(_, one)| is_due(one)).map(|(id, _)| id.clone()).collect()
-        };
-        for id in ids {
-            if state.features.has(Feature::LastingPush)
-                && let Err(error) = adopt(state, &id).await
-            {
-                tracing::debug!(%error, "a push config still depends on its author");
-            }
-        }
-    }
-}
-
-async fn adopt(state: &State, id: &str) -> Result<(), Error> {
-    let records = state.callers.own().records();
-    let Some(record) = records.get(KIND, id).await? else { return Ok(()) };
-    let Some(mut registration) = Registration::decode(&record) else { return Ok(()) };
-    registration.outlives_caller = true;
-    let value = serde_json::to_vec(&registration).expect("it has only texts");
-    records.put(KIND, id, value, Some(record.version)).await.map(drop)
 }
 
 impl Registration {

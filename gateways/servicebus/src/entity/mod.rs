@@ -13,7 +13,6 @@ mod table;
 mod targets;
 #[cfg(test)]
 mod tests;
-mod upgrade;
 
 use std::time::SystemTime;
 
@@ -32,7 +31,6 @@ pub(crate) use properties::{Properties, Status, written_name};
 pub(crate) use settings::{planned_rows, spelled};
 pub(crate) use table::PROPERTIES;
 pub(crate) use targets::TargetRules;
-pub(crate) use upgrade::preview_upgrade;
 
 use crate::address::Address;
 

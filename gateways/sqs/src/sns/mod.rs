@@ -4,7 +4,6 @@
 //! same name. A subscription is a subscription of Phalanx, which a [relay] consumes (docs/adr/0053). Only the
 //! Query protocol is needed: no SDK speaks another one to SNS.
 
-pub(crate) mod bindings;
 pub(crate) mod delivery_policy;
 pub(crate) mod errors;
 pub(crate) mod filter;
@@ -16,6 +15,7 @@ pub(crate) mod relay;
 pub(crate) mod signing;
 pub(crate) mod subscription;
 pub(crate) mod topic;
+pub(crate) mod upgrade;
 
 use std::collections::BTreeMap;
 
@@ -34,6 +34,7 @@ use crate::region::{RegionalName, Service};
 use crate::wire::{ApiError, Input};
 use errors::{invalid, no_topic, topic_error};
 use subscription::store::Store;
+use upgrade::bindings;
 
 /// Begins the annotation of an attribute of a topic or binding.
 const ANNOTATION: &str = "sns.attribute.";

@@ -14,13 +14,14 @@ use super::errors::{invalid, topic_error};
 use super::subscription::{Protocol, store::Store};
 use super::topic::cache::KnownTopic;
 use super::topic::namesake;
-use super::{TopicAddress, bindings, message_attributes, topic_address};
+use super::{TopicAddress, message_attributes, topic_address};
 use crate::actions::{add_aliases, check_group_id, deduplication, read_published_entries};
 use crate::auth::sender;
 use crate::call::{Answer, Call, QueueAddress, YOUNG_SEQUENCE_MAX, hashed_id};
 use crate::message::id::sequence_number;
 use crate::message::{attributes, headers};
 use crate::queue::name;
+use crate::sns::upgrade::bindings;
 use crate::wire::errors::BATCH_REQUEST_TOO_LONG;
 use crate::wire::{ApiError, Input, json};
 

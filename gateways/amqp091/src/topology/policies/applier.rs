@@ -6,11 +6,11 @@ use phalanx_client::{Client, Error, Extended, Queue};
 use phalanx_levels::Feature;
 
 use crate::topology::dead_letters::DeadLetterRoutes;
-use crate::topology::dormant::has_dormant_timeout;
 use crate::topology::errors::Result;
 use crate::topology::for_each;
 use crate::topology::queues::{DeclaredQueue, LengthLimits, grow_share, within_quota};
 use crate::topology::records::RecordStore;
+use crate::topology::upgrade::has_dormant_timeout;
 
 pub(in crate::topology) struct PolicyApplier {
     client: Client,

@@ -7,7 +7,7 @@ use phalanx_levels::Feature;
 use serde_json::Value;
 
 use super::{DeclaredQueue, Queues};
-use crate::topology::dormant::{CONSUMER_TIMEOUT, has_dormant_timeout};
+use crate::topology::upgrade::{CONSUMER_TIMEOUT, has_dormant_timeout};
 
 /// What a declaration contributes. Policies are looked up each time, so they reach open consumers.
 #[derive(Clone, Copy, Debug)]

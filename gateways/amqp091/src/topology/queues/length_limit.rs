@@ -9,7 +9,7 @@ use phalanx_levels::Feature;
 
 use super::declared::{BODY_BYTES_MAX, BYTES_MAX, LENGTH_MAX};
 use crate::topology::arguments::Arguments;
-use crate::topology::dormant::needs_mark;
+use crate::topology::upgrade::needs_mark;
 
 pub(in crate::topology) struct LengthLimits {
     features: Features,

@@ -13,11 +13,12 @@ use tokio::time::{MissedTickBehavior, interval};
 use super::transitions::FIRST_NUMBER;
 use super::{ProducerClaim, Transaction, markers, unavailable};
 use crate::codec::ErrorCode;
+use crate::coordinator::Coordinator;
 use crate::coordinator::rows::TransactionPhase::{Aborted, Aborting, Committed, Committing, Open};
 use crate::coordinator::rows::TransactionRow;
-use crate::coordinator::{Coordinator, stage};
 use crate::error::ok_if_missing;
 use crate::gateway::GatewayState;
+use crate::upgrade::stage;
 
 /// How often the coordinator looks for unfinished and timed-out transactions.
 const INTERVAL: Duration = Duration::from_secs(1);

@@ -10,10 +10,11 @@ use tokio::time::Instant;
 use super::{ProducerClaim, Transaction, new_producer_id, unavailable};
 use crate::codec::ErrorCode;
 use crate::config::Settings;
+use crate::coordinator::Coordinator;
 use crate::coordinator::rows::{TransactionPhase, TransactionRow};
-use crate::coordinator::{Coordinator, stage};
 use crate::error::ok_if_missing;
 use crate::gateway::GatewayState;
+use crate::upgrade::stage;
 
 /// At the limit of ids, an id that was unused for this long may be evicted even if its transaction timeout is
 /// longer. Flink uses new ids for each checkpoint, each with a timeout of an hour.

@@ -11,9 +11,10 @@ use crate::coordinator::commits::as_classic_error;
 use crate::coordinator::rows::{
     OffsetRow, PartitionSet, TransactionPhase, TransactionRow, TransactionTopicRow,
 };
-use crate::coordinator::{Coordinator, CoordinatorState, MemberClaim, stage};
+use crate::coordinator::{Coordinator, CoordinatorState, MemberClaim};
 use crate::gateway::GatewayState;
 use crate::limits::TRANSACTION_BYTES_MAX;
+use crate::upgrade::stage;
 
 impl Coordinator {
     /// Opens a transaction unless one is open, and adds these partitions. Returns the transaction number.

@@ -6,7 +6,7 @@ use phalanx_client::unix_ms;
 
 use super::{ProducerClaim, new_producer_id};
 use crate::coordinator::rows::{TransactionPhase, TransactionRow, TransactionTopicRow};
-use crate::coordinator::stage;
+use crate::upgrade::stage;
 
 /// Beyond this epoch a producer gets a new id. It leaves room for one more bump by a timeout.
 const EPOCH_MAX: i32 = i16::MAX as i32 - 2;
@@ -14,7 +14,7 @@ const EPOCH_MAX: i32 = i16::MAX as i32 - 2;
 pub(super) const FIRST_NUMBER: u64 = 1;
 
 impl TransactionRow {
-    pub(in crate::coordinator) fn stage(&self) -> String {
+    pub(crate) fn stage(&self) -> String {
         stage::log_name(&self.id, self.producer_id, self.epoch as i16)
     }
 

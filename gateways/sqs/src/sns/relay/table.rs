@@ -12,9 +12,9 @@ use tokio::time::timeout;
 
 use super::SnsRelay;
 use crate::gateway::State;
-use crate::sns::bindings::warn_of_outdated;
 use crate::sns::subscription::Subscription;
 use crate::sns::subscription::store::RECORD_KIND;
+use crate::sns::upgrade::bindings::warn_of_outdated;
 
 /// Longest wait of the shutdown for the relays to hand over.
 const HANDOVER_WAIT: Duration = Duration::from_secs(3);

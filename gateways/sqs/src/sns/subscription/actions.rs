@@ -12,7 +12,8 @@ use crate::queue::Arn;
 use crate::region;
 use crate::region::naming::show_policy;
 use crate::sns::errors::{invalid, no_subscription};
-use crate::sns::{TopicAddress, bindings, find_subscribed, read_arn, read_new_attribute};
+use crate::sns::upgrade::bindings;
+use crate::sns::{TopicAddress, find_subscribed, read_arn, read_new_attribute};
 use crate::wire::errors::TOPIC_NOT_FOUND;
 use crate::wire::{ApiError, Input};
 

@@ -13,8 +13,8 @@ use crate::wire::json;
 
 pub(in crate::sns) const FILTER_POLICY: &str = "FilterPolicy";
 pub(super) const FILTER_POLICY_SCOPE: &str = "FilterPolicyScope";
-pub(super) const RAW_DELIVERY: &str = "RawMessageDelivery";
-pub(super) const REDRIVE_POLICY: &str = "RedrivePolicy";
+pub(in crate::sns) const RAW_DELIVERY: &str = "RawMessageDelivery";
+pub(in crate::sns) const REDRIVE_POLICY: &str = "RedrivePolicy";
 pub(super) const DELIVERY_POLICY: &str = "DeliveryPolicy";
 /// One attribute, bytes. All of them must fit a record.
 const VALUE_BYTES_MAX: usize = 48 * 1024;
@@ -90,7 +90,7 @@ impl Subscription {
         wanted.attributes.iter().all(|(name, value)| json::means_the_same(self.attribute(name), value))
     }
 
-    pub(super) fn dead_letter_queue(&self) -> Result<Option<Arn>, String> {
+    pub(in crate::sns) fn dead_letter_queue(&self) -> Result<Option<Arn>, String> {
         let policy = json::object(self.attribute(REDRIVE_POLICY))?;
         if policy.is_empty() {
             return Ok(None);

@@ -18,11 +18,11 @@ use crate::sns::AttributeTexts;
 use crate::wire::errors::{ApiError, SERVICE_UNAVAILABLE};
 
 /// Longest wait for a backlog: enough for a takeover.
-pub(super) const RELAY_WAIT: Duration = Duration::from_secs(15);
+pub(in crate::sns) const RELAY_WAIT: Duration = Duration::from_secs(15);
 /// Longest wait for a backlog below [`Feature::KeptBacklogs`], while a queue accepts messages. SDKs wait a
 /// minute for a response.
 const DRAIN_WAIT: Duration = Duration::from_secs(45);
-pub(super) const DRAIN_POLL: Duration = Duration::from_millis(20);
+pub(in crate::sns) const DRAIN_POLL: Duration = Duration::from_millis(20);
 /// How often a relay looks whether the backlog of an ended subscription is delivered.
 const ENDED_POLL: Duration = Duration::from_secs(2);
 
@@ -71,7 +71,7 @@ impl Store {
     }
 
     /// Returns the ended subscription that has the copy, or `None` if the backlog is gone.
-    pub(super) async fn copy_backlog(
+    pub(in crate::sns) async fn copy_backlog(
         &self,
         subscription: Subscription,
         topic_attributes: AttributeTexts,

@@ -30,7 +30,7 @@ impl EarlierAttributes {
 
 impl Subscription {
     /// Keeps the attributes of `old` for the sequences below `before`.
-    pub(super) fn remember_attributes(&mut self, old: &Self, before: u64) {
+    pub(in crate::sns) fn remember_attributes(&mut self, old: &Self, before: u64) {
         if self.earlier.last().is_none_or(|last| last.before < before) {
             self.earlier.push(EarlierAttributes {
                 before,

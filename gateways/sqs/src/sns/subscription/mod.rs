@@ -2,8 +2,7 @@
 
 pub(crate) mod actions;
 pub(crate) mod attributes;
-mod backlog;
-mod binding_backlog;
+pub(super) mod backlog;
 pub(super) mod confirmation;
 pub(crate) mod definition;
 mod earlier;
@@ -17,10 +16,11 @@ use phalanx_gateway::push::{mask_url, without_password};
 use serde::{Deserialize, Serialize};
 
 use super::errors::topic_error;
-use super::{AttributeTexts, TopicAddress, bindings};
+use super::{AttributeTexts, TopicAddress};
 use crate::call::Call;
 use crate::queue::Arn;
 use crate::region::naming::{region_in, shown};
+use crate::sns::upgrade::bindings;
 use crate::wire::ApiError;
 use earlier::EarlierAttributes;
 use store::Store;

@@ -21,7 +21,8 @@ use crate::config::HTTP_HOSTS_KEY;
 use crate::objects::{DEAD_LETTER_QUEUE, SUBSCRIPTION, TOPIC};
 use crate::queue::Arn;
 use crate::sns::topic::naming::{NAMES_BYTES_MAX, SHORT_NAME_CHARS, TOPIC_SUFFIX, stored_name};
-use crate::sns::{TopicAddress, bindings, topic};
+use crate::sns::upgrade::bindings;
+use crate::sns::{TopicAddress, topic};
 use crate::wire::ApiError;
 use crate::wire::errors::TOPIC_NOT_FOUND;
 

@@ -19,14 +19,14 @@ pub(in crate::sns) const RECORD_KIND: &str = "~gateway.secret.sns.subscription";
 pub(in crate::sns) const STALENESS_MAX: Duration = Duration::from_millis(100);
 /// The number of characters of an id that are derived from the endpoint. They are the record's key, so an
 /// endpoint has one record.
-pub(super) const KEY_CHARS: usize = 18;
+pub(in crate::sns) const KEY_CHARS: usize = 18;
 /// Has a backlog's filter once more, because reading a single subscription does not give it.
 const FILTER_ANNOTATION: &str = "sns.filter";
-pub(super) const NO_MESSAGES: &str = "exists(pending) and not exists(pending)";
+pub(in crate::sns) const NO_MESSAGES: &str = "exists(pending) and not exists(pending)";
 /// The time without a relay after which the relay of another node takes over.
 pub(super) const RELAY_RESUME: Duration = Duration::from_secs(2);
 /// Calls that are made at once for the subscriptions of a topic.
-pub(super) const CALLS_MAX: usize = 32;
+pub(in crate::sns) const CALLS_MAX: usize = 32;
 
 /// The subscriptions of one namespace. It acts in the gateway's own name.
 pub(in crate::sns) struct Store(pub(in crate::sns) Client);
@@ -196,7 +196,7 @@ pub(super) fn key(topic: &str, id: &str) -> String {
     format!("{topic}/{id:.KEY_CHARS$}")
 }
 
-pub(super) fn backlog_settings(
+pub(in crate::sns) fn backlog_settings(
     subscription: &Subscription,
     filter: &str,
 ) -> (SubscriptionSettings, Annotations) {

@@ -19,7 +19,8 @@ use crate::region;
 use crate::sns::errors::{invalid, topic_error};
 use crate::sns::topic::namesake;
 use crate::sns::topic::naming::{NAMES_BYTES_MAX, SHORT_NAME_CHARS, exists};
-use crate::sns::{TopicAddress, bindings, topic_address};
+use crate::sns::upgrade::bindings;
+use crate::sns::{TopicAddress, topic_address};
 use crate::wire::errors::{SERVICE_UNAVAILABLE, SUBSCRIPTION_LIMIT_EXCEEDED};
 use crate::wire::input::shortened;
 use crate::wire::{ApiError, Input};
@@ -71,7 +72,7 @@ pub(super) fn set_targets(
 }
 
 /// A relay sends in the gateway's name, so whoever names a queue must be allowed to. Returns its namespace.
-pub(super) fn check_target(call: &Call, queue: &Arn) -> Result<String, ApiError> {
+pub(in crate::sns) fn check_target(call: &Call, queue: &Arn) -> Result<String, ApiError> {
     let address = call.address(&queue.account, &queue.resource).map_err(|error| invalid(&error.message))?;
     call.require_send(&address.client, &address.name)?;
     Ok(address.client.namespace().to_owned())
@@ -116,11 +117,11 @@ pub(super) async fn read(
 }
 
 /// How the ids of an endpoint's subscriptions begin. `identity` is its URL, or a [`queue_identity`].
-pub(super) fn key_of(identity: &str) -> String {
+pub(in crate::sns) fn key_of(identity: &str) -> String {
     uuid(hashed_id(&[identity]).to_u128())[..KEY_CHARS].to_owned()
 }
 
-pub(super) fn queue_identity(namespace: &str, name: &str) -> String {
+pub(in crate::sns) fn queue_identity(namespace: &str, name: &str) -> String {
     format!("{namespace} {name}")
 }
 

@@ -14,11 +14,11 @@ use crate::gateway::State;
 use crate::queue::attributes::MESSAGE_BYTES_MAX;
 use crate::queue::cache::AGE_MAX;
 use crate::region::creator;
-use crate::sns::bindings::compared_types;
 use crate::sns::delivery_policy::TopicPolicy;
 use crate::sns::filter::ComparedTypes;
 use crate::sns::notification::TOPIC_SEQUENCE_BASE;
 use crate::sns::signing::SignatureVersion;
+use crate::sns::upgrade::bindings::compared_types;
 use crate::sns::{AttributeTexts, TopicAddress, read_attributes};
 
 /// Topics that are known.

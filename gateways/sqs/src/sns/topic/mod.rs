@@ -17,8 +17,8 @@ use self::naming::{PLAIN_NAME_BYTES_MAX, TOPIC_SUFFIX};
 use super::errors::{invalid, no_topic, topic_error};
 use super::subscription::store::Store;
 use super::{
-    AttributeTexts, TopicAddress, bindings, read_attributes, read_new_attribute, stored_address,
-    subscription, topic_address, write_attributes,
+    AttributeTexts, TopicAddress, read_attributes, read_new_attribute, stored_address, subscription,
+    topic_address, write_attributes,
 };
 use crate::actions::tags;
 use crate::call::{Answer, Call};
@@ -26,6 +26,7 @@ use crate::config::is_region;
 use crate::queue::name;
 use crate::region::naming::{plain, region_in};
 use crate::region::{self, RegionalName, Service};
+use crate::sns::upgrade::bindings;
 use crate::wire::errors::{INVALID_STATE, TAG_LIMIT_EXCEEDED, TOPIC_NOT_FOUND};
 use crate::wire::{ApiError, Input};
 

@@ -1,6 +1,7 @@
 //! Subscriptions that are bindings: all that were made below feature level 9. Gateways of version 0.1 know no
 //! others. The cluster moves their messages, so they can do only what a binding can.
 
+mod backlog;
 pub(crate) mod filter;
 mod form;
 mod outdated;
@@ -9,29 +10,29 @@ mod verdicts;
 use phalanx_client::{Annotations, Binding, Conditions, Error, unix_ms};
 use phalanx_gateway::message_ids::uuid;
 
-use super::errors::{invalid, topic_error};
-use super::filter::Scope;
-use super::subscription::attributes::FILTER_POLICY;
-use super::subscription::store::Store;
-use super::subscription::{Protocol, Subscription};
-use super::{TopicAddress, read_attributes, write_attributes};
 use crate::call::Call;
+use crate::sns::errors::{invalid, topic_error};
+use crate::sns::filter::Scope;
+use crate::sns::subscription::attributes::FILTER_POLICY;
+use crate::sns::subscription::store::Store;
+use crate::sns::subscription::{Protocol, Subscription};
+use crate::sns::{TopicAddress, read_attributes, write_attributes};
 use crate::wire::ApiError;
-pub(super) use form::FormCache;
+pub(in crate::sns) use form::FormCache;
 pub(crate) use outdated::preview_upgrade;
-pub(super) use outdated::warn_of_outdated;
+pub(in crate::sns) use outdated::warn_of_outdated;
 use phalanx_levels::Feature;
 use verdicts::{STRICT_ANNOTATION, with_verdicts};
-pub(super) use verdicts::{add_verdicts, compared_types};
+pub(in crate::sns) use verdicts::{add_verdicts, compared_types};
 
 /// The bindings of a topic, as the caller may see them.
-pub(super) async fn list(call: &Call, topic: &TopicAddress) -> Result<Vec<Subscription>, ApiError> {
+pub(in crate::sns) async fn list(call: &Call, topic: &TopicAddress) -> Result<Vec<Subscription>, ApiError> {
     let bindings = topic.client.admin().list_bindings(&topic.name).await.map_err(topic_error)?;
     Ok(bindings.iter().map(|binding| to_subscription(call, topic, binding)).collect())
 }
 
 /// `None`: somebody else has made it meanwhile.
-pub(super) async fn create(
+pub(in crate::sns) async fn create(
     call: &Call,
     topic: &TopicAddress,
     wanted: &Subscription,
@@ -53,7 +54,7 @@ pub(super) async fn create(
 }
 
 /// Stores the attribute `name` of `changed`.
-pub(super) async fn update(
+pub(in crate::sns) async fn update(
     call: &Call,
     topic: &TopicAddress,
     changed: &Subscription,
@@ -79,7 +80,7 @@ pub(super) async fn update(
     Ok(())
 }
 
-pub(super) async fn delete(
+pub(in crate::sns) async fn delete(
     call: &Call,
     topic: &TopicAddress,
     binding: &Subscription,
@@ -92,7 +93,10 @@ pub(super) async fn delete(
 }
 
 /// Whether its queue was deleted, and no new queue of that name has inherited it.
-pub(super) async fn is_orphan(topic: &TopicAddress, subscription: &Subscription) -> Result<bool, ApiError> {
+pub(in crate::sns) async fn is_orphan(
+    topic: &TopicAddress,
+    subscription: &Subscription,
+) -> Result<bool, ApiError> {
     // `binding_info` asks the binding's shard, whose node may not know of the new queue yet.
     let bindings = topic.client.admin().list_bindings(&topic.name).await.map_err(topic_error)?;
     Ok(bindings.iter().any(|binding| binding.name == subscription.name && binding.state == "target-deleted"))

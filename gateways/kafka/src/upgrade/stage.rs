@@ -10,22 +10,15 @@ use std::collections::{BTreeMap, HashMap};
 use phalanx_client::{Client, Error, FetchedMessage, Message, ProducerSequence, TopicSettings};
 use phalanx_kafka_records::{RecordBatch, whole_batch};
 use phalanx_levels::Feature;
-use ring::digest::{SHA256, digest};
 
-use super::rows::TransactionRow;
 use crate::api::in_order;
 use crate::codec::ErrorCode;
+use crate::coordinator::rows::TransactionRow;
 use crate::error::Refusal;
 use crate::gateway::GatewayState;
 use crate::limits::BATCH_BYTES_MAX;
-use crate::partitions::{CheckedBatch, Destination, append_all};
-use crate::topics::{KafkaTopic, partition_name};
-
-/// Set in the producer id under which staged batches are copied to their partitions. Clients' producer ids
-/// are not negative, so they never have this bit.
-pub(crate) const CARRIER_BIT: u64 = 1 << 63;
-/// Record sequence numbers wrap at this value.
-pub(crate) const SEQUENCE_MODULUS: u32 = 1 << 31;
+use crate::partitions::{CARRIER_BIT, CheckedBatch, Destination, SEQUENCE_MODULUS, append_all};
+use crate::topics::{KafkaTopic, hash, partition_name};
 
 /// The partition that a staged batch is for.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -69,7 +62,7 @@ pub(crate) fn check_fits(topic: &KafkaTopic, one: &CheckedBatch) -> Result<(), R
     Ok(())
 }
 
-pub(super) async fn create(own: &Client, name: &str) -> Result<(), Error> {
+pub(crate) async fn create(own: &Client, name: &str) -> Result<(), Error> {
     let settings = TopicSettings {
         // Retention must remove nothing. The stage is trimmed after each transaction.
         retain_bytes: Some(64 << 40),
@@ -80,7 +73,7 @@ pub(super) async fn create(own: &Client, name: &str) -> Result<(), Error> {
     own.admin().create_topic(name, settings).await.map(drop)
 }
 
-pub(super) async fn end_offset(gateway: &GatewayState, row: &TransactionRow) -> Result<u64, Error> {
+pub(crate) async fn end_offset(gateway: &GatewayState, row: &TransactionRow) -> Result<u64, Error> {
     Ok(gateway.own.log(row.stage()).bounds().await?.end_offset)
 }
 
@@ -88,7 +81,7 @@ pub(super) async fn end_offset(gateway: &GatewayState, row: &TransactionRow) -> 
 ///
 /// This is idempotent, even if several gateways run it: each transaction is one epoch of one producer in the
 /// partitions, and its records are numbered from 0 in stage order, so each is stored once.
-pub(super) async fn carry_out(gateway: &GatewayState, row: &TransactionRow) -> Result<(), Refusal> {
+pub(crate) async fn carry_out(gateway: &GatewayState, row: &TransactionRow) -> Result<(), Refusal> {
     let stage = gateway.own.log(row.stage());
     let mut sequences: HashMap<StagedFor, u32> = HashMap::new();
     let mut offset = row.stage_start;
@@ -170,12 +163,6 @@ fn read_staged(staged: &FetchedMessage) -> Option<(StagedFor, RecordBatch)> {
     let topic_id = header("topic-id")?.parse().ok()?;
     let partition = header("partition")?.parse().ok()?;
     Some((StagedFor { topic: header("topic")?.to_owned(), topic_id, partition }, whole_batch(staged)?))
-}
-
-pub(crate) fn hash(text: &str) -> u64 {
-    u64::from_be_bytes(
-        *digest(&SHA256, text.as_bytes()).as_ref().first_chunk().expect("a digest has 32 bytes"),
-    )
 }
 
 #[cfg(test)]

@@ -19,9 +19,9 @@ use prost::Message as _;
 use tokio::sync::{Mutex, OnceCell};
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::journal::{OWNER_KEY, TOPIC};
-use super::rows::{Row, TransactionPhase, TransactionRow};
 use crate::codec::ErrorCode;
+use crate::coordinator::journal::{OWNER_KEY, TOPIC};
+use crate::coordinator::rows::{Row, TransactionPhase, TransactionRow};
 use crate::gateway::GatewayState;
 use crate::topics::KafkaTopic;
 

@@ -4,7 +4,7 @@ use phalanx_client::{Client, Error};
 use phalanx_gateway::upgrade::{LevelStep, UpgradeNote};
 use phalanx_levels::Feature;
 
-use super::{EngineSettings, Entity};
+use crate::entity::{EngineSettings, Entity};
 use crate::rules;
 
 const UNTIL: &str = "the entity is updated";

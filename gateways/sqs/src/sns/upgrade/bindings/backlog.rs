@@ -8,15 +8,15 @@ use phalanx_client::{AccessAction, Error, unix_ms};
 use phalanx_levels::Feature;
 use tokio::time::{Instant, sleep};
 
-use super::Subscription;
-use super::attributes::{FILTER_POLICY, RAW_DELIVERY, REDRIVE_POLICY};
-use super::backlog::{DRAIN_POLL, RELAY_WAIT};
-use super::store::{CALLS_MAX, KEY_CHARS, NO_MESSAGES, Store, backlog_settings};
-use super::subscribe::{check_target, key_of, queue_identity};
 use crate::call::Call;
 use crate::sns::errors::topic_error;
 use crate::sns::filter::{FilterPolicy, Scope};
-use crate::sns::{AttributeTexts, TopicAddress, bindings};
+use crate::sns::subscription::Subscription;
+use crate::sns::subscription::attributes::{FILTER_POLICY, RAW_DELIVERY, REDRIVE_POLICY};
+use crate::sns::subscription::backlog::{DRAIN_POLL, RELAY_WAIT};
+use crate::sns::subscription::store::{CALLS_MAX, KEY_CHARS, NO_MESSAGES, Store, backlog_settings};
+use crate::sns::subscription::subscribe::{check_target, key_of, queue_identity};
+use crate::sns::{AttributeTexts, TopicAddress};
 use crate::wire::ApiError;
 
 impl Store {
@@ -40,7 +40,7 @@ impl Store {
     }
 
     /// Deletes the binding whose backlog `ended` has got, but no later one of its name.
-    pub(super) async fn delete_binding_of(&self, ended: &Subscription) -> Result<(), Error> {
+    pub(in crate::sns) async fn delete_binding_of(&self, ended: &Subscription) -> Result<(), Error> {
         let admin = self.0.admin();
         let outcome = match admin.binding_info(&ended.topic, &ended.name).await {
             Ok(info) if unix_ms(info.binding.created) == ended.created_ms => {
@@ -66,7 +66,7 @@ impl Store {
         if is_native || self.wait_for_binding(binding, deadline).await? {
             return Ok(());
         }
-        let is_orphan = bindings::is_orphan(topic, binding).await?;
+        let is_orphan = super::is_orphan(topic, binding).await?;
         // Nobody has checked the right to this queue yet, because a binding does not send there.
         let dead_letters = match binding.dead_letter_queue() {
             // SNS has dropped these messages, too.

@@ -5,8 +5,8 @@ use phalanx_client::{Client, Error, Record};
 use phalanx_gateway::upgrade::{LevelStep, UpgradeNote};
 use phalanx_levels::Feature;
 
-use super::configs::TopicConfigs;
-use super::{KIND, TopicRow, Topics, decode_row};
+use crate::topics::configs::TopicConfigs;
+use crate::topics::{KIND, TopicRow, Topics, decode_row};
 
 const POLICY: &str = "cleanup.policy";
 /// The limits that can delete the latest record of a key under `compact,delete`.
@@ -21,7 +21,7 @@ const TIMESTAMP_LIMITS: [&str; 3] = [
 ];
 
 impl Topics {
-    pub(super) fn decode(&self, record: &Record) -> Result<TopicRow, Error> {
+    pub(crate) fn decode(&self, record: &Record) -> Result<TopicRow, Error> {
         let row = decode_row(record)?;
         let is_at_level_9 = row.has_unmarked_limits()
             && self.features.has(Feature::KeyRetention)
@@ -52,7 +52,7 @@ impl TopicRow {
 
 impl TopicConfigs {
     /// Whether the partitions get different settings at feature level 9.
-    pub(super) fn changes_logs_at_level_9(&self) -> bool {
+    pub(crate) fn changes_logs_at_level_9(&self) -> bool {
         self.is_compacted() || self.given("retention.bytes").is_some()
     }
 
@@ -74,12 +74,12 @@ impl TopicConfigs {
     }
 
     /// Like [`Self::limit`], but a dormant config means no limit.
-    pub(super) fn limit_in_force(&self, name: &str) -> u64 {
+    pub(crate) fn limit_in_force(&self, name: &str) -> u64 {
         if self.dormant.contains(name) { u64::MAX } else { self.limit(name) }
     }
 
     /// Activates a dormant config. Call it when a client sets `name`.
-    pub(super) fn activate(&mut self, name: &str) {
+    pub(crate) fn activate(&mut self, name: &str) {
         self.dormant.remove(name);
         if name == POLICY {
             self.dormant.retain(|other| !KEY_LIMITS.contains(&other.as_str()));

@@ -4,7 +4,7 @@ use phalanx_client::{AccessAction, AccessQuestion, Client, Error, subject};
 use phalanx_gateway::upgrade::{LevelStep, UpgradeNote};
 use phalanx_levels::Feature;
 
-use super::registration::{KIND, Registration};
+use crate::push::registration::{KIND, Registration};
 use crate::resource::annotations::{self, PUSH_ID};
 
 /// The namespace of a gateway's own client, which writes all registrations.

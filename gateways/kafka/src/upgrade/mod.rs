@@ -1,0 +1,8 @@
+//! What only older clusters and their objects need: staged transactions, and dormant configs of topics.
+
+mod barrier;
+mod dormant;
+pub(crate) mod stage;
+
+pub(crate) use self::barrier::{Barrier, StagedTransactions};
+pub(crate) use self::dormant::preview_upgrade;

@@ -1,0 +1,3 @@
+//! What only the objects of older clusters need.
+
+pub(crate) mod bindings;
