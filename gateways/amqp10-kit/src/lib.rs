@@ -12,6 +12,7 @@
 //! | `send/`, `delivery/`, `transactions/` | batches; transfers and outcomes; the coordinator |
 //! | `rabbitmq/` | what the gateway for AMQP 0-9-1 offers: its exchanges and queues |
 //! | `service_bus_jms.rs` | what the gateway for Service Bus offers for its JMS clients |
+//! | `stored_names.rs` | annotations and suffixes that several gateways store |
 //! | `errors.rs` | the error of all handlers |
 //!
 //! This crate knows the protocol and the public API of Phalanx. It does not know what an address means.
@@ -31,6 +32,7 @@ pub mod send;
 pub mod service_bus;
 pub mod service_bus_jms;
 pub mod sql;
+pub mod stored_names;
 pub mod subscriber;
 pub mod topics;
 pub mod transactions;

@@ -8,6 +8,7 @@ use phalanx_gateway::{Caller, Callers, Features, LookupCache, RESERVED_PREFIX, R
 use phalanx_levels::Feature;
 
 use crate::service_bus::Entity;
+use crate::stored_names::DEAD_LETTER_SUFFIX;
 use crate::topics::{self, TREE};
 use crate::{Condition, Error};
 
@@ -208,7 +209,7 @@ impl Names {
     /// The entity of Service Bus that has this path now, in any case, such as `Events/Subscriptions/Billing`.
     pub async fn service_bus_entity(&self, namespace: &str, path: &str) -> Result<Option<Node>, Error> {
         let name = path.to_lowercase().replacen("/subscriptions/", "/", 1);
-        let source = name.strip_suffix("/$deadletterqueue").unwrap_or(&name);
+        let source = name.strip_suffix(DEAD_LETTER_SUFFIX).unwrap_or(&name);
         let entity = Box::pin(self.read_entity(namespace, source)).await?;
         if entity.is_none() { Ok(None) } else { self.object(namespace, &name).await }
     }

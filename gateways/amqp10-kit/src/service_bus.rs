@@ -8,9 +8,8 @@ use ring::digest::{SHA256, digest};
 
 use crate::Error;
 use crate::message::text_header;
+use crate::stored_names::ENTITY_ANNOTATION;
 
-/// Every entity has it. Its value is a compact JSON object of strings. Stored.
-const ANNOTATION: &str = "servicebus.entity";
 /// A longer id is replaced by its hash.
 const DEDUPLICATION_ID_BYTES_MAX: usize = 256;
 
@@ -43,7 +42,7 @@ impl Entity {
             }
             _ => return Ok(None),
         };
-        let Some(json) = annotations.get(ANNOTATION) else { return Ok(None) };
+        let Some(json) = annotations.get(ENTITY_ANNOTATION) else { return Ok(None) };
         let needs_priorities = kind == ResourceKind::Topic && selects_by_priority(client, name).await?;
         // Quotes inside a JSON string are escaped, so no value can look like one of these members.
         let json = String::from_utf8_lossy(json);

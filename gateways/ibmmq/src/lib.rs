@@ -30,11 +30,7 @@ pub use mqsc::Definitions;
 pub use report::{ImportReport, Problem};
 pub use start::IbmMqGateway;
 
-/// The annotation of a queue that has its `DEFPRTY`, as a digit.
-const PRIORITY_ANNOTATION: &str = "ibmmq.default-priority";
 const DESCRIPTION_ANNOTATION: &str = "ibmmq.description";
-/// Has `QLOCAL` on each queue that a script has created or changed.
-const TYPE_ANNOTATION: &str = "ibmmq.type";
 /// The delivery limit of a queue without a backout threshold, where IBM MQ redelivers a message indefinitely.
 const DELIVERIES_UNLIMITED: u32 = u32::MAX;
 

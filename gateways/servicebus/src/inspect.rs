@@ -4,6 +4,7 @@ use phalanx_amqp10_wire::{Message as AmqpMessage, Value};
 use phalanx_client::headers::{amqp10, amqp091, servicebus, sqs};
 use phalanx_gateway::inspect::{DeadLetter, InspectedMessage, MessageInspector, MessageProperties, Relation};
 use phalanx_gateway_amqp10_kit::message::id_text;
+use phalanx_gateway_amqp10_kit::stored_names::DEAD_LETTER_SUFFIX;
 
 use crate::message::{DEAD_LETTER_DESCRIPTION, DEAD_LETTER_REASON, with_dead_letter_reason};
 
@@ -38,7 +39,7 @@ impl MessageInspector for Inspector {
             has(amqp10::MESSAGE_ID) && !has(amqp10::DELIVERY_MODE) && !has(amqp091::PROPERTIES);
         let is_own = was_sent_here
             || stored.has_annotation("servicebus.")
-            || stored.queue.ends_with("/$deadletterqueue");
+            || stored.queue.ends_with(DEAD_LETTER_SUFFIX);
         if is_own { Relation::Own } else { Relation::Foreign }
     }
 

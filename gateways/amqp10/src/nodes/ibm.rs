@@ -5,16 +5,13 @@ use phalanx_gateway::LogLimit;
 use phalanx_gateway::config::split_pairs;
 use phalanx_gateway_amqp10_kit::hosts;
 use phalanx_gateway_amqp10_kit::mq_address::{MqAddress, QUEUE_MANAGERS_DEFAULT, QueueManagers};
+use phalanx_gateway_amqp10_kit::stored_names::{MQ_PRIORITY_ANNOTATION, MQ_TYPE_ANNOTATION};
 use phalanx_levels::Feature;
 
 use crate::address::{Address, NodeKind};
 use crate::overrides::Overrides;
 use crate::{Condition, Error, Scope};
 
-/// The annotation that has a queue's `DEFPRTY`, as a digit.
-const PRIORITY_ANNOTATION: &str = "ibmmq.default-priority";
-/// The annotation of the queues that were defined for IBM MQ.
-const TYPE_ANNOTATION: &str = "ibmmq.type";
 /// Queues among which an imported one is looked for. Names in upper case are listed first.
 const SEARCHED_QUEUES_MAX: u32 = 256;
 
@@ -78,12 +75,12 @@ fn read_overrides(address: &str, parts: &MqAddress<'_>) -> Result<Overrides, Err
 /// Elsewhere, `queue://EU/ORDERS` and `jobs@HOST1` are names, as in Artemis.
 async fn has_imported_queues(scope: &Scope) -> Result<bool, Error> {
     let (queues, _) = scope.own_client().admin().list_queues_page(SEARCHED_QUEUES_MAX, None).await?;
-    Ok(queues.iter().any(|queue| queue.annotations.contains_key(TYPE_ANNOTATION)))
+    Ok(queues.iter().any(|queue| queue.annotations.contains_key(MQ_TYPE_ANNOTATION)))
 }
 
 pub(super) async fn default_priority(scope: &Scope, queue: &str) -> Result<u8, Error> {
     let info = scope.own_client().admin().queue_info(queue).await?;
-    let digits = info.queue.annotations.get(PRIORITY_ANNOTATION);
+    let digits = info.queue.annotations.get(MQ_PRIORITY_ANNOTATION);
     Ok(digits.and_then(|digits| str::from_utf8(digits).ok()?.parse().ok()).unwrap_or(0))
 }
 

@@ -2,13 +2,11 @@
 
 use phalanx_client::GroupMode;
 use phalanx_client::headers::amqp10::{GROUP_SEQUENCE, MESSAGE_ID};
+use phalanx_gateway_amqp10_kit::stored_names::MQ_TYPE_ANNOTATION;
 use phalanx_levels::Feature;
 
 use crate::terminus::SourceQueue;
 use crate::{Error, Scope};
-
-/// The annotation of the queues that were defined for IBM MQ.
-const MQ_TYPE_ANNOTATION: &str = "ibmmq.type";
 
 /// [`GroupMode::Ordered`] if the cluster has no other yet.
 pub(super) async fn mode_for(

@@ -13,6 +13,7 @@ use phalanx_client::{
 use phalanx_gateway::LogLimit;
 use phalanx_gateway::deliver::outlast_outage;
 use phalanx_gateway_amqp10_kit::connection::Link;
+use phalanx_gateway_amqp10_kit::stored_names::DEAD_LETTER_SUFFIX;
 use tokio::time::Instant;
 
 use crate::Scope;
@@ -66,7 +67,7 @@ pub(super) async fn make_room(scope: &Scope, queue: &str, sequences: &[u64]) {
 
 /// Returns the name of the queue that gets them.
 async fn move_parked(admin: &Admin, queue: &str, sequences: &[u64]) -> Result<String, Error> {
-    let name = format!("{queue}/$deadletterqueue");
+    let name = format!("{queue}{DEAD_LETTER_SUFFIX}");
     let target = match admin.extended().queue_info(&name).await {
         Err(error) if error.is_queue_missing() => {
             let mut settings: Extended<QueueSettings> = QueueSettings::default().into();

@@ -5,14 +5,13 @@ use std::time::Duration;
 
 use phalanx_client::{Annotations, DeadLetterReason, Extended, Queue, QueueSettings};
 use phalanx_gateway_amqp10_kit::names::ALIAS_KIND;
+use phalanx_gateway_amqp10_kit::stored_names::{MQ_PRIORITY_ANNOTATION, MQ_TYPE_ANNOTATION};
 use phalanx_gateway_amqp10_kit::topics::TREE;
 
 use super::{Change, Step, StepError, if_found, refuse};
 use crate::limits::BODY_BYTES_MAX;
 use crate::mqsc::{IfExists, Kind};
-use crate::{
-    DELIVERIES_UNLIMITED, DESCRIPTION_ANNOTATION, Definitions, PRIORITY_ANNOTATION, TYPE_ANNOTATION,
-};
+use crate::{DELIVERIES_UNLIMITED, DESCRIPTION_ANNOTATION, Definitions};
 
 /// IBM's defaults.
 const DEPTH_DEFAULT: u64 = 5_000;
@@ -76,7 +75,7 @@ impl Step<'_> {
             return Ok(());
         }
         let QueueDefinition { settings, mut annotations } = wanted;
-        annotations.insert(TYPE_ANNOTATION.to_owned(), "QLOCAL".into());
+        annotations.insert(MQ_TYPE_ANNOTATION.to_owned(), "QLOCAL".into());
         let mut by_name = settings.clone();
         by_name.extra.targets_by_name = true;
         match self.put_queue(by_name, annotations.clone(), version).await {
@@ -141,7 +140,7 @@ impl Step<'_> {
         }
         let priority = positive("DEFPRTY").map(|digit| digit.to_string()).unwrap_or_default();
         for (attribute, key, value) in [
-            ("DEFPRTY", PRIORITY_ANNOTATION, priority),
+            ("DEFPRTY", MQ_PRIORITY_ANNOTATION, priority),
             ("DESCR", DESCRIPTION_ANNOTATION, object.text("DESCR").to_owned()),
         ] {
             if !value.is_empty() {

@@ -3,9 +3,10 @@
 use phalanx_client::{Annotations, Queue};
 use phalanx_gateway::catalog_objects::{Entry, FileForm, Selection, Viewer};
 use phalanx_gateway::objects::{Edge, Field, Object, ObjectError, Owner, Role, Stored, Value};
+use phalanx_gateway_amqp10_kit::stored_names::{MQ_PRIORITY_ANNOTATION, MQ_TYPE_ANNOTATION};
 
 use super::QUEUE;
-use crate::{DELIVERIES_UNLIMITED, DESCRIPTION_ANNOTATION, PRIORITY_ANNOTATION, TYPE_ANNOTATION};
+use crate::{DELIVERIES_UNLIMITED, DESCRIPTION_ANNOTATION};
 
 pub(crate) fn owner_of(stored: &Stored, annotations: &Annotations) -> Option<Owner> {
     let Stored::Queue(name) = stored else { return None };
@@ -23,7 +24,7 @@ pub(super) async fn entries(viewer: &Viewer, selection: Selection<'_>) -> Result
 }
 
 fn is_defined(annotations: &Annotations) -> bool {
-    [TYPE_ANNOTATION, PRIORITY_ANNOTATION, DESCRIPTION_ANNOTATION]
+    [MQ_TYPE_ANNOTATION, MQ_PRIORITY_ANNOTATION, DESCRIPTION_ANNOTATION]
         .iter()
         .any(|key| annotations.contains_key(*key))
 }
@@ -48,7 +49,7 @@ fn entry(viewer: &Viewer, queue: &Queue) -> Entry {
             "CAPEXPRY",
             settings.ttl.map_or(Value::Empty, |ttl| Value::Duration(ttl.as_millis() as u64)),
         ),
-        Field::new("DEFPRTY", annotation(PRIORITY_ANNOTATION).as_deref().unwrap_or("0")),
+        Field::new("DEFPRTY", annotation(MQ_PRIORITY_ANNOTATION).as_deref().unwrap_or("0")),
         Field::new("SHARE", !settings.exclusive),
     ];
     entry.edges.extend(backout_queue.map(|target| Edge::new(stored, target, "backed out")));

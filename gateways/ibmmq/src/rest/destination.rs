@@ -5,9 +5,9 @@ use std::time::Duration;
 use phalanx_client::{AccessAction, ResourceKind};
 use phalanx_gateway::{Callers, LookupCache, Resource, Retention};
 use phalanx_gateway_amqp10_kit::names::{Names, Node, TEMPORARY_TOPIC_PREFIX};
+use phalanx_gateway_amqp10_kit::stored_names::MQ_PRIORITY_ANNOTATION;
 
 use super::Call;
-use crate::PRIORITY_ANNOTATION;
 use crate::errors::{Error, Reason};
 
 const CACHED_NAMES_MAX: usize = 16_384;
@@ -100,7 +100,7 @@ async fn look_up(call: &Call) -> Lookup {
         return Ok(None);
     }
     let queue = admin.queue_info(&name).await?.queue;
-    let default_priority = match queue.annotations.get(PRIORITY_ANNOTATION).map(|digit| &digit[..]) {
+    let default_priority = match queue.annotations.get(MQ_PRIORITY_ANNOTATION).map(|digit| &digit[..]) {
         Some([digit @ b'0'..=b'9']) => digit - b'0',
         _ => 0,
     };

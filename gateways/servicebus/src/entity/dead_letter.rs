@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use phalanx_client::{Annotations, Error as ClientError, Extended, Queue, QueueSettings};
 use phalanx_gateway::RESERVED_PREFIX;
+use phalanx_gateway_amqp10_kit::stored_names::DEAD_LETTER_SUFFIX;
 
 use super::change::{require_level, save, until_unchanged};
 use super::lookup::DELETING;
@@ -17,7 +18,6 @@ use super::{Entity, EntityKind, Properties, Status, TargetRules, forget, resolve
 use crate::address::{Address, EntityPath, SubQueue};
 use crate::{Condition, Error, Scope};
 
-pub(crate) const DEAD_LETTER_SUFFIX: &str = "/$deadletterqueue";
 /// The path of its entity, since `a/b` may be a queue or a subscription. Stored: see `tests/stored/`.
 pub(crate) const SOURCE_ANNOTATION: &str = "servicebus.source";
 /// How often, and after which pause, a creation looks whether the queue of an earlier entity is gone.

@@ -1,8 +1,8 @@
 //! An entity as a request or a file describes it, and the checks that need no cluster.
 
 use phalanx_client::Annotations;
+use phalanx_gateway_amqp10_kit::stored_names::DEAD_LETTER_SUFFIX;
 
-use super::dead_letter::DEAD_LETTER_SUFFIX;
 use super::table::{MESSAGE_MAX_KIB, Property, READ_ONLY};
 use super::{AuthorizationRule, EntityKind, PROPERTIES, Properties, Tier};
 use crate::Error;

@@ -6,11 +6,11 @@ use std::time::Duration;
 use phalanx_client::{Admin, Extended, Queue, ResourceKind, Subscription, Topic};
 use phalanx_gateway::secret::{KeyCache, key_cache};
 use phalanx_gateway::{LookupCache, PART_MARK, RESERVED_PREFIX, Retention};
+use phalanx_gateway_amqp10_kit::stored_names::{DEAD_LETTER_SUFFIX, ENTITY_ANNOTATION};
 use ring::aead::LessSafeKey;
 
-use super::dead_letter::{self, DEAD_LETTER_SUFFIX};
+use super::dead_letter::{self};
 use super::definition::NAME_BYTES_MAX;
-use super::properties::ANNOTATION;
 use super::{EngineSettings, Entity, EntityKind, Properties, spelled};
 use crate::address::{Address, EntityPath};
 use crate::{Condition, Error, Scope};
@@ -106,7 +106,7 @@ pub(crate) async fn list_topics(scope: &Scope, skip: usize, count: usize) -> Res
     loop {
         let page = scope.client.admin().topics_page(ENGINE_PAGE_SIZE, &token).await?;
         for topic in page.items.into_iter().filter(|topic| is_listed(&topic.name, &topic.state)) {
-            if !topic.name.contains(PART_MARK) || topic.annotations.contains_key(ANNOTATION) {
+            if !topic.name.contains(PART_MARK) || topic.annotations.contains_key(ENTITY_ANNOTATION) {
                 window.offer(|| Entity::of_topic(topic))?;
             }
         }
@@ -189,7 +189,7 @@ macro_rules! entity {
     ($kind:ident, $object:ident, $name:ident, $path:expr) => {{
         let (mut properties, written) = Properties::load(&$object.annotations).map_err(|why| {
             Error::not_allowed(format!(
-                "The annotation {ANNOTATION} of '{}' is damaged: {why}",
+                "The annotation {ENTITY_ANNOTATION} of '{}' is damaged: {why}",
                 $object.$name
             ))
         })?;

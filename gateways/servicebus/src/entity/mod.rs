@@ -17,11 +17,12 @@ mod tests;
 use std::time::SystemTime;
 
 use phalanx_client::{Annotations, Extended, QueueSettings, SubscriptionSettings, TopicSettings};
+use phalanx_gateway_amqp10_kit::stored_names::ENTITY_ANNOTATION;
 
 pub(crate) use access::{admit_action, authorized, name_to_manage, name_to_manage_at};
 pub(crate) use authorization::{AuthorizationRule, Right, authorization_rules};
 pub(crate) use change::{admit_target, create, delete, require_level, save, update};
-pub(crate) use dead_letter::{DEAD_LETTER_SUFFIX, SOURCE_ANNOTATION, with_dead_letter_queue};
+pub(crate) use dead_letter::{SOURCE_ANNOTATION, with_dead_letter_queue};
 pub(crate) use definition::Definition;
 pub(crate) use lookup::{
     DELETING, Entities, find, forget, list_queues, list_subscriptions, list_topics, read, resolve,
@@ -93,7 +94,7 @@ impl Entity {
 
     /// Whether it was created or updated through this gateway.
     pub(crate) fn is_of_service_bus(&self) -> bool {
-        self.annotations.contains_key(properties::ANNOTATION)
+        self.annotations.contains_key(ENTITY_ANNOTATION)
     }
 
     pub(crate) fn was_created_here(&self) -> bool {

@@ -5,13 +5,12 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use phalanx_client::Annotations;
+use phalanx_gateway_amqp10_kit::stored_names::ENTITY_ANNOTATION;
 use serde::{Deserialize, Serialize};
 
 use super::{PROPERTIES, duration};
 use crate::address::path_of;
 
-/// A JSON object of strings, by the names that the administration API has. Stored: see `tests/stored/`.
-pub(super) const ANNOTATION: &str = "servicebus.entity";
 /// The annotation's key for the entity's own name as it was written.
 const NAME_KEY: &str = "Name";
 const TEXT_CHARS_MAX: usize = 1024;
@@ -115,7 +114,7 @@ impl Properties {
     /// because the defaults would silently disable duplicate detection.
     pub(super) fn load(annotations: &Annotations) -> Result<(Self, Option<String>), String> {
         let mut properties = Self::default();
-        let Some(json) = annotations.get(ANNOTATION) else { return Ok((properties, None)) };
+        let Some(json) = annotations.get(ENTITY_ANNOTATION) else { return Ok((properties, None)) };
         let mut texts: BTreeMap<String, String> =
             serde_json::from_slice(json).map_err(|error| error.to_string())?;
         for property in PROPERTIES {
@@ -135,7 +134,7 @@ impl Properties {
             }
         }
         let json = serde_json::to_vec(&texts).expect("a map of texts is JSON");
-        annotations.insert(ANNOTATION.to_owned(), json.into());
+        annotations.insert(ENTITY_ANNOTATION.to_owned(), json.into());
     }
 }
 

@@ -7,8 +7,9 @@ use phalanx_client::headers::{amqp10, servicebus};
 use phalanx_client::{DeadLetterReason, Extended, QueueSettings, SubscriptionSettings, TopicSettings};
 use phalanx_gateway::catalog_objects::SettingValues;
 use phalanx_gateway::objects::Stored;
+use phalanx_gateway_amqp10_kit::stored_names::DEAD_LETTER_SUFFIX;
 
-use super::{DEAD_LETTER_SUFFIX, EngineSettings, Entity, EntityKind, Properties, TargetRules, dead_letter};
+use super::{EngineSettings, Entity, EntityKind, Properties, TargetRules, dead_letter};
 
 const KIB: u64 = 1024;
 pub(super) const MIB: u64 = 1024 * KIB;

@@ -18,9 +18,10 @@ use phalanx_gateway::objects::{
 };
 use phalanx_gateway::test_message::{self, SEND, TestMessage};
 use phalanx_gateway::{Answer, Connections, PART_MARK};
+use phalanx_gateway_amqp10_kit::stored_names::DEAD_LETTER_SUFFIX;
 
 use crate::address::{Address, EntityPath};
-use crate::entity::{self, DEAD_LETTER_SUFFIX, Entity, EntityKind};
+use crate::entity::{self, Entity, EntityKind};
 use crate::send::Destination;
 use crate::{Scope, ServiceBusGateway, State, rules};
 
