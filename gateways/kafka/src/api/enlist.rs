@@ -173,6 +173,11 @@ pub(super) async fn enlist(
         transaction.number =
             answer.inspect_err(|_| transaction.forget()).map_err(|error| refusal(error, version))?;
         transaction.remember();
+    } else if adds {
+        // Another broker has told the client of the upgrade. A batch that was staged here, without its
+        // partition being added, would be left out of the commit.
+        let message = "this version of Produce needs transaction.version 2, which this broker lacks so far";
+        return Err(Refusal::new(ErrorCode::NotEnoughReplicas, message));
     }
     Ok(transaction)
 }

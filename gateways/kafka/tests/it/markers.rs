@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use phalanx_client::{AppendBatch, Client, LogMarker, Message, ProducerSequence, SubscriptionSettings};
-use phalanx_gateway::OpenDirectory;
+use phalanx_gateway::{Callers, Features, OpenDirectory};
 use phalanx_gateway_kafka::Settings;
 use phalanx_gateway_kafka::codec::ErrorCode;
 use phalanx_gateway_kafka::codec::messages::*;
 use phalanx_kafka_records::Record;
+use phalanx_levels::{Feature, LEVEL};
 use tokio::time::sleep;
 
 use crate::restoring::commit;
@@ -115,6 +116,29 @@ async fn a_batch_at_any_gateway_begins_a_transaction_and_its_producer_goes_on_af
     producer.epoch = 1;
     assert_eq!(producer.end_epoch(true).await, Ok(2), "a retry gets the same answer");
     assert_eq!(producer.end_epoch(false).await, Ok(3), "an abort needs no transaction");
+    assert_eq!(other.client.read_committed().await, ["a"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_broker_that_has_not_heard_of_the_upgrade_confirms_no_batch_that_the_commit_would_leave_out() {
+    let (_broker, native) = phalanx_gateway_testkit::start_node().await;
+    let start = async |id, features| {
+        let mut settings = Settings::default();
+        settings.broker_id = id;
+        let callers = Callers::new(native.clone(), OpenDirectory, features);
+        let mut client = TestGateway::start_with(settings, callers).connect();
+        client.call(FindCoordinatorRequest::default()).await;
+        client
+    };
+    let lagging = Features::at(Feature::Markers.level() - 1);
+    let mut producer = TestProducer::init(start(1, Features::newest()).await).await;
+    producer.client.create("t", 2, &[]).await;
+    let mut other = TestProducer { client: start(2, lagging.clone()).await, ..producer };
+    assert_eq!(other.produce_in(12, 0, "a").await, Err(ErrorCode::NotEnoughReplicas));
+    lagging.raise(LEVEL);
+    other.sequences = [0; 2];
+    assert_eq!(other.produce_in(12, 0, "a").await, Ok(0));
+    assert_eq!(producer.end_epoch(true).await, Ok(1));
     assert_eq!(other.client.read_committed().await, ["a"]);
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use phalanx_client::Client;
-use phalanx_gateway::{Directory, OpenDirectory, Peer};
+use phalanx_gateway::{Callers, Directory, Features, OpenDirectory, Peer};
 use phalanx_gateway_kafka::codec::messages::*;
 use phalanx_gateway_kafka::codec::{ApiKey, ErrorCode, Request, decode_response, encode_request};
 use phalanx_gateway_kafka::{KafkaGateway, Settings};
@@ -70,8 +70,13 @@ impl Deref for TestGateway {
 
 impl TestGateway {
     pub fn start(native: &Client, settings: Settings, directory: impl Directory) -> Self {
-        let (handle, GatewayParts { callers, metrics, shutdown, incoming }) =
-            GatewayHandle::new(native, directory);
+        Self::start_with(settings, Callers::new(native.clone(), directory, Features::newest()))
+    }
+
+    /// Starts a gateway that takes the cluster's feature level from `callers`.
+    pub fn start_with(settings: Settings, callers: Callers) -> Self {
+        let (handle, GatewayParts { metrics, shutdown, incoming, .. }) =
+            GatewayHandle::new(&callers.own(), OpenDirectory);
         let gateway = KafkaGateway::new(settings, callers, &metrics, shutdown);
         handle.object_slot.serve(gateway.objects());
         let retiring = CancellationToken::new();
