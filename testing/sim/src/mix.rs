@@ -8,6 +8,8 @@ mod coverage;
 
 use std::collections::BTreeSet;
 
+use phalanx_levels::{Feature as Engine, LEVEL};
+
 use crate::history::CopyKind;
 use crate::random::Random;
 
@@ -83,6 +85,25 @@ features! {
     Slowness = ("slowness", 20),
 }
 
+impl Feature {
+    /// What the cluster must be able to do for it, if not every release can.
+    fn needs(self) -> Option<Engine> {
+        match self {
+            Self::Exclusive => Some(Engine::GatewayOptions),
+            Self::Holds | Self::Parts | Self::Forwarding => Some(Engine::Holds),
+            Self::Selectors => Some(Engine::Selectors),
+            Self::Transactions => Some(Engine::TransactionTargets),
+            Self::Balancer => Some(Engine::LiveMoves),
+            Self::Shards => Some(Engine::AddedShards),
+            // Without it, a standby can miss a message between two shards, which the rules do not allow.
+            Self::Standby | Self::ColdCopy => Some(Engine::Dependencies),
+            Self::AutoAckStream => Some(Engine::ConsumerProgress),
+            Self::LogTransactions => Some(Engine::LogTransactions),
+            _ => None,
+        }
+    }
+}
+
 /// The faults of a seed. Each kind is a feature in tables, too.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Weather {
@@ -121,9 +142,15 @@ pub struct Mix {
 
 impl Mix {
     pub fn of(seed: u64) -> Self {
+        Self::at_level(seed, LEVEL)
+    }
+
+    /// What a seed mixes, as far as a cluster at this feature level can do it.
+    pub fn at_level(seed: u64, level: u32) -> Self {
         let is_drawn =
             |one: &Feature| Random::new(seed, FIRST_FEATURE_PURPOSE + *one as u64).chance(one.percent());
         let mut features: BTreeSet<Feature> = Feature::ALL.iter().copied().filter(is_drawn).collect();
+        features.retain(|feature| feature.needs().is_none_or(|needed| needed.is_in(level)));
         if features.contains(&Feature::ColdCopy) {
             features.insert(Feature::Standby);
         }

@@ -72,6 +72,7 @@ fn setup() -> Setup {
         budget_bytes: 128 * 1024 * 1024,
         request_bytes: 4 * 1024 * 1024,
         raft: RaftOptions::default(),
+        level: phalanx_levels::LEVEL,
     }
 }
 

@@ -6,10 +6,12 @@
 
 mod copies;
 mod setup;
+mod upgrade;
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use phalanx_levels::LEVEL;
 use phalanx_storage::fail_point::{FailPoint, WriteKind};
 
 pub use setup::{three_nodes, with_production_timers};
@@ -23,7 +25,7 @@ use crate::random::Random;
 use crate::report::Report;
 use crate::slowness::Slowness;
 use crate::workload::{PROBE_DEADLINE, Phase, RESUME, SharedState, Workload};
-use crate::world::{MachineDefect, ProcessEnd as Ending, World};
+use crate::world::{MachineDefect, ProcessEnd as Ending, Setup, World};
 use crate::{determinism, endings, trace};
 use setup::Timing;
 
@@ -74,14 +76,38 @@ pub struct RunConfig {
     pub fail_point: Option<(FailPoint, Ending)>,
     /// A defect of all machines that no node can survive: the rules must notice it.
     pub planted: Option<MachineDefect>,
-    /// The run is one of [`crate::slow_run`], instead of the mix.
-    pub is_slow: bool,
+    /// What kind of run it is.
+    pub kind: RunKind,
+}
+
+/// The kinds of runs. A seed means another run in each.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RunKind {
+    /// The mix, at the newest feature level.
+    Mix,
+    /// The mix, on a cluster that is founded at a released feature level, and raised during the faults.
+    Upgrade,
+    /// One of [`crate::slow_run`].
+    Slow,
+}
+
+impl RunKind {
+    pub const ALL: [Self; 3] = [Self::Mix, Self::Upgrade, Self::Slow];
+
+    /// The flag that asks for it, unless it is the default.
+    pub fn flag(self) -> Option<&'static str> {
+        match self {
+            Self::Mix => None,
+            Self::Upgrade => Some("--upgrade"),
+            Self::Slow => Some("--slow"),
+        }
+    }
 }
 
 impl RunConfig {
     /// A run of the mix in which the seed decides everything.
     pub fn new(seed: u64, transport: Transport) -> Self {
-        Self { seed, transport, nodes: None, fail_point: None, planted: None, is_slow: false }
+        Self { seed, transport, nodes: None, fail_point: None, planted: None, kind: RunKind::Mix }
     }
 }
 
@@ -92,8 +118,9 @@ pub fn run(config: RunConfig) -> Report {
     let _guard = trace::subscribe(tracing::Level::INFO);
     let timing = Timing::of(config.transport);
     let is_mixed = config.fail_point.is_none() && config.planted.is_none();
-    let mix = if is_mixed { Mix::of(seed) } else { Mix::without_operator(seed) };
-    let mut setup = setup::of_mix(seed, &mix, config.nodes, &timing);
+    let level = if config.kind == RunKind::Upgrade { upgrade::founding_level(seed) } else { LEVEL };
+    let mix = if is_mixed { Mix::at_level(seed, level) } else { Mix::without_operator(seed) };
+    let mut setup = Setup { level, ..setup::of_mix(seed, &mix, config.nodes, &timing) };
     if config.fail_point.is_some() {
         // A node that was away for a moment needs a snapshot.
         setup.raft.log_keep_entries = 8;
@@ -120,6 +147,7 @@ pub fn run(config: RunConfig) -> Report {
         shared: SharedState::default(),
         report: Report { seed, transport: config.transport, nodes: setup.nodes, ..Report::default() },
     };
+    run.report.features.extend((level < LEVEL).then(|| format!("from-level-{level}")));
     if let Err(violation) = run.run_phases() {
         run.report.violations.push(violation);
     }
@@ -186,6 +214,7 @@ impl Run {
             self.world.add_shards(GROWN_SHARDS, Duration::from_millis(wait_ms));
         }
         self.work()?;
+        self.finish_upgrade()?;
         if let Some(copy) = self.mix.successor {
             self.fail_over(copy).map_err(stuck)?;
         }
@@ -343,6 +372,7 @@ impl Run {
             && self.mix.successor.is_none();
         let mut part_ms = parts_regions.then(|| Random::new(seed, 34).within(during_ms / 3..during_ms));
         let mut first_loss_ms = part_ms.map(|at_ms| at_ms - FIRST_LOSS_AHEAD_MS);
+        self.begin_upgrade(during_ms);
         let mut nemesis = Nemesis::new(seed, planned);
         self.world.slow_down(&self.slowness());
         let begin = self.world.now();

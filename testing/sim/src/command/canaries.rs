@@ -17,7 +17,7 @@ use super::processes::run_one;
 use super::{Options, canary_build, print};
 use crate::net::Transport;
 use crate::report::{Report, Verdict};
-use crate::run::RunConfig;
+use crate::run::{RunConfig, RunKind};
 
 /// Seeds tried for each canary, unless `--seeds` says otherwise.
 const SEEDS_MAX: u64 = 2_000;
@@ -67,12 +67,13 @@ pub(super) fn command(words: &[&str]) -> Result<ExitCode, String> {
     let runner = CanaryRunner { program: &program, transport, from, seeds_max, jobs, bar: bar() };
     let rows = runner.all(&canaries);
     // A canary that nobody caught fails the command anyway, so the clean build need not run all of its seeds.
-    let needed_of = |is_slow| {
-        let of_kind = canaries.iter().zip(&rows).filter(|(canary, _)| needs_slowness(**canary) == is_slow);
+    let needed_of = |kind| {
+        let of_kind = canaries.iter().zip(&rows).filter(|(canary, _)| kind_for(**canary) == kind);
         of_kind.filter(|(_, row)| row.seed.is_some()).map(|(_, row)| row.seeds).max().unwrap_or(0)
     };
-    let needed = needed_of(false) + needed_of(true);
-    let broken = [false, true].map(|is_slow| runner.run_without_canary(needed_of(is_slow), is_slow)).concat();
+    let needed = needed_of(RunKind::Mix) + needed_of(RunKind::Slow);
+    let broken =
+        [RunKind::Mix, RunKind::Slow].map(|kind| runner.run_without_canary(needed_of(kind), kind)).concat();
     runner.bar.finish_and_clear();
     if json {
         print(&serde_json::to_string(&rows).map_err(|error| error.to_string())?);
@@ -96,9 +97,12 @@ pub(super) fn find(name: &str) -> Result<Canary, String> {
     found.ok_or_else(|| format!("no canary {name:?}; there are {}", Canary::ALL.map(Canary::name).join(", ")))
 }
 
-/// Whether only a steadily slow cluster shows this bug.
-fn needs_slowness(canary: Canary) -> bool {
-    matches!(canary, Canary::ElectionTimerFixed | Canary::LateHeartbeatDropped)
+/// The kind of run that shows this bug.
+fn kind_for(canary: Canary) -> RunKind {
+    match canary {
+        Canary::ElectionTimerFixed | Canary::LateHeartbeatDropped => RunKind::Slow,
+        _ => RunKind::Mix,
+    }
 }
 
 fn bar() -> ProgressBar {
@@ -127,9 +131,9 @@ impl CanaryRunner<'_> {
 
     fn run_canary(&self, canary: Canary) -> Row {
         let name = canary.name();
-        let is_slow = needs_slowness(canary);
+        let kind = kind_for(canary);
         for seed in self.from..self.from + self.seeds_max {
-            let report = self.run(seed, is_slow, Some(name));
+            let report = self.run(seed, kind, Some(name));
             if report.verdict() == Verdict::Broken {
                 return Row {
                     canary: name,
@@ -141,7 +145,7 @@ impl CanaryRunner<'_> {
                         "{} run --seed {seed} --transport {} --canary {name}{}",
                         self.program.display(),
                         self.transport.name(),
-                        if is_slow { " --slow" } else { "" }
+                        kind.flag().map(|flag| format!(" {flag}")).unwrap_or_default()
                     ),
                 };
             }
@@ -157,7 +161,7 @@ impl CanaryRunner<'_> {
     }
 
     /// Runs the first `count` seeds without a canary, and returns the reports of those that broke a rule.
-    fn run_without_canary(&self, count: u64, is_slow: bool) -> Vec<Report> {
+    fn run_without_canary(&self, count: u64, kind: RunKind) -> Vec<Report> {
         let (next, broken) = (AtomicU64::new(self.from), Mutex::new(Vec::new()));
         self.side_by_side(|| {
             loop {
@@ -165,7 +169,7 @@ impl CanaryRunner<'_> {
                 if seed >= self.from + count {
                     return;
                 }
-                let report = self.run(seed, is_slow, None);
+                let report = self.run(seed, kind, None);
                 if report.verdict() == Verdict::Broken {
                     broken.lock().expect("no thread panics with it").push(report);
                 }
@@ -174,8 +178,8 @@ impl CanaryRunner<'_> {
         broken.into_inner().expect("no thread panics with it")
     }
 
-    fn run(&self, seed: u64, is_slow: bool, canary: Option<&str>) -> Report {
-        let order = RunConfig { is_slow, ..RunConfig::new(seed, self.transport) };
+    fn run(&self, seed: u64, kind: RunKind, canary: Option<&str>) -> Report {
+        let order = RunConfig { kind, ..RunConfig::new(seed, self.transport) };
         let report = match canary {
             Some(name) => run_one(self.program, &order, &["--canary", name]),
             None => run_one(self.program, &order, &[]),

@@ -17,15 +17,17 @@ mod sweep;
 use std::process::ExitCode;
 
 use crate::net::Transport;
+use crate::run::RunKind;
 use crate::world::MachineDefect;
 
 pub use canary_build::run_as_rustc_wrapper;
 
 const USAGE: &str = "usage:
   phalanx-sim run --seed N [--transport tonic|message] [--nodes 3|5] [--trace FILE] [--json]
-                  [--fail-point NAME [--how kill|power] | --slow]    one run
+                  [--fail-point NAME [--how kill|power] | --slow | --upgrade]
+                                                                     one run
   phalanx-sim sweep --seeds N [--transport tonic|message] [--from S] [--jobs J] [--json]
-                    [--check-determinism N] [--pairs] [--planted lying-disk|jumping-clock | --slow]
+                    [--check-determinism N] [--pairs] [--planted lying-disk|jumping-clock | --slow | --upgrade]
                                                                      many runs, each in a process of its own
   phalanx-sim failpoints [--transport tonic|message] [--from S] [--jobs J] [--json]
                                                                      a process ends at every boundary of a persist
@@ -111,6 +113,12 @@ impl<'a> Options<'a> {
         let before = self.0.len();
         self.0.retain(|word| *word != name);
         self.0.len() < before
+    }
+
+    /// Takes one flag for the kind of run. A second one is left over.
+    fn kind(&mut self) -> RunKind {
+        let mut kinds = RunKind::ALL.into_iter();
+        kinds.find(|kind| kind.flag().is_some_and(|flag| self.flag(flag))).unwrap_or(RunKind::Mix)
     }
 
     /// Fails if an argument is left over.

@@ -66,7 +66,7 @@ pub(super) fn run_one(program: &Path, order: &RunConfig, more: &[&str]) -> Repor
     if let Some(betrayal) = order.planted {
         command.args(["--planted", defect_name(betrayal)]);
     }
-    command.args(order.is_slow.then_some("--slow"));
+    command.args(order.kind.flag());
     command.args(more);
     let failed = |evidence| {
         let violation = Violation { invariant: "ends-with-a-report".to_owned(), evidence };

@@ -6,7 +6,7 @@ use phalanx_storage::fail_point::FailPoint;
 
 use super::{EXIT_UNKNOWN, Options, canary_build, print};
 use crate::report::{Report, Verdict};
-use crate::run::RunConfig;
+use crate::run::{RunConfig, RunKind};
 use crate::trace;
 use crate::world::{MachineDefect, ProcessEnd};
 
@@ -20,22 +20,22 @@ pub(super) fn command(words: &[&str]) -> Result<ExitCode, String> {
     let how = options.value("--how")?;
     let planted = options.planted()?;
     let canary = options.value("--canary")?;
-    let is_slow = options.flag("--slow");
+    let kind = options.kind();
     let json = options.flag("--json");
     options.end()?;
     if nodes.is_some_and(|nodes| nodes != 3 && nodes != 5) {
         return Err("--nodes must be 3 or 5".to_owned());
     }
-    if is_slow && (point.is_some() || planted.is_some()) {
-        return Err("--slow goes with neither --fail-point nor --planted".to_owned());
+    if let Some(flag) = kind.flag().filter(|_| point.is_some() || planted.is_some()) {
+        return Err(format!("{flag} goes with neither --fail-point nor --planted"));
     }
     if let Some(path) = path {
         trace::write_to(path.as_ref()).map_err(|error| format!("{path}: {error}"))?;
     }
     canary.map_or(Ok(()), canary_build::plant)?;
     let fail_point = fail_point(point, how)?;
-    let order = RunConfig { seed, transport, nodes, fail_point, planted, is_slow };
-    let report = if is_slow { crate::slow_run::run(order) } else { crate::run::run(order) };
+    let order = RunConfig { seed, transport, nodes, fail_point, planted, kind };
+    let report = if kind == RunKind::Slow { crate::slow_run::run(order) } else { crate::run::run(order) };
     if json {
         print(&serde_json::to_string(&report).map_err(|error| error.to_string())?);
     } else {
@@ -64,8 +64,8 @@ pub(super) fn replay(order: &RunConfig) -> String {
     if let Some(betrayal) = order.planted {
         line.push_str(&format!(" --planted {}", defect_name(betrayal)));
     }
-    if order.is_slow {
-        line.push_str(" --slow");
+    if let Some(flag) = order.kind.flag() {
+        line.push_str(&format!(" {flag}"));
     }
     line
 }

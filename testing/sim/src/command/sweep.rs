@@ -17,8 +17,8 @@ use crate::net::Transport;
 use crate::report::{Report, Verdict};
 use crate::run::RunConfig;
 
-/// Seeds that once showed a bug, one per line: the number, the transport if it is not tonic, `slow` for
-/// a run with `--slow`, and after a `#` what the bug was.
+/// Seeds that once showed a bug, one per line: the number, the transport if it is not tonic, the flag of
+/// its kind of run, and after a `#` what the bug was.
 const REGRESSION_SEEDS: &str = include_str!("../../seeds/regress.txt");
 /// Most violations that are printed in full.
 const VIOLATIONS_PRINTED_MAX: usize = 20;
@@ -60,11 +60,11 @@ pub(super) fn command(words: &[&str]) -> Result<ExitCode, String> {
     let twice = options.number("--check-determinism")?.unwrap_or(0).min(seeds);
     let transport = options.transport()?;
     let planted = options.planted()?;
-    let is_slow = options.flag("--slow");
+    let kind = options.kind();
     let json = options.flag("--json");
     let shows_pairs = options.flag("--pairs");
     options.end()?;
-    let model = RunConfig { planted, is_slow, ..RunConfig::new(0, transport) };
+    let model = RunConfig { planted, kind, ..RunConfig::new(0, transport) };
     let known = regression_seeds(model)?;
     let mut list = known.clone();
     list.extend(from..from + seeds);
@@ -104,15 +104,18 @@ pub(super) fn command(words: &[&str]) -> Result<ExitCode, String> {
 fn regression_seeds(model: RunConfig) -> Result<Vec<u64>, String> {
     let mut seeds = Vec::new();
     for line in REGRESSION_SEEDS.lines() {
-        let mut words = line.split('#').next().unwrap_or_default().split_whitespace().peekable();
+        let mut words = line.split('#').next().unwrap_or_default().split_whitespace();
         let Some(number) = words.next() else { continue };
         let seed = number.parse().map_err(|_| format!("seeds/regress.txt: {number:?} is not a seed"))?;
-        let named =
-            words.next_if(|word| *word != "slow").map_or(Some(Transport::default()), Transport::named);
-        let is_slow = words.next_if_eq(&"slow").is_some();
-        let transport = named.filter(|_| words.next().is_none());
+        let mut options = Options::new(&words.collect::<Vec<_>>());
+        let kind = options.kind();
+        let transport = match options.0[..] {
+            [] => Some(Transport::default()),
+            [name] => Transport::named(name),
+            _ => None,
+        };
         let transport = transport.ok_or_else(|| format!("seeds/regress.txt: {line:?}"))?;
-        if (transport, is_slow) == (model.transport, model.is_slow) {
+        if (transport, kind) == (model.transport, model.kind) {
             seeds.push(seed);
         }
     }

@@ -84,6 +84,7 @@ fn plain(seed: u64, nodes: Option<u64>, pace: &Timing) -> Setup {
         request_bytes: 128 * 1024,
         raft,
         value_log: value_log_limits(seed),
+        level: phalanx_levels::LEVEL,
     }
 }
 

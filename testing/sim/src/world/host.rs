@@ -5,6 +5,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use phalanx_levels::LEVEL;
 use phalanx_raft::{Dialer, Executor, RaftOptions};
 use phalanx_server::auth::access::AccessControl;
 use phalanx_server::auth::authorize::AllowAll;
@@ -63,6 +64,8 @@ pub struct Setup {
     pub raft: RaftOptions,
     /// Sizes of the value log.
     pub value_log: ValueLogLimits,
+    /// The feature level at which the cluster is founded.
+    pub level: u32,
 }
 
 impl Setup {
@@ -106,6 +109,7 @@ pub struct SimMachine {
     id: u64,
     config: NodeConfig,
     raft: RaftOptions,
+    founding_level: u32,
     pub disk: Arc<SimDisk>,
     pub(super) speed: DiskSpeed,
     /// Its checkpoints.
@@ -141,7 +145,8 @@ impl SimMachine {
             // Two founders share a machine, so the spare one is given replicas and a vote by itself.
             config.node.machine = name(id.max(2));
         }
-        if id > *standbys.end() {
+        let is_empty_cluster = id > *standbys.end();
+        if is_empty_cluster {
             config.peers = vec![peer(id)];
             config.cluster.replicas = 1;
             config.cluster.shards = setup.empty_cluster_shards;
@@ -168,6 +173,7 @@ impl SimMachine {
             id,
             config,
             raft: setup.raft.clone(),
+            founding_level: if is_empty_cluster { LEVEL } else { setup.level },
             store: Arc::new(SimStore::new(disk.clone(), Path::new(VALUES), setup.value_log)),
             disk: Arc::new(disk),
             speed: DiskSpeed::new(Random::new(seed, 300 + id)),
@@ -263,7 +269,7 @@ impl SimMachine {
             span_sink: None,
             resident_bytes: || None,
             raft: self.raft.clone(),
-            founding_level: phalanx_levels::LEVEL,
+            founding_level: self.founding_level,
             on_fatal: Arc::new(move |why| {
                 trace::record(&format!("fatal {name}: {why}"));
                 telling.lock().fatal.get_or_insert(why);

@@ -169,6 +169,14 @@ impl World {
         })
     }
 
+    /// The highest feature level that a running member knows its cluster to have.
+    pub fn feature_level(&self) -> Option<u32> {
+        let nodes = self.members().iter().filter_map(SimMachine::node);
+        nodes
+            .filter_map(|node| node.catalog().group.read(|machine| Some(machine.catalog_state()?.level())))
+            .max()
+    }
+
     /// Describes all replicas, for the report of a run that does not come to rest.
     pub fn describe(&self) -> String {
         let mut lines = Vec::new();
