@@ -219,7 +219,7 @@ impl Wal {
                 reached(WriteStep::Written)?;
                 file.sync_data()?;
                 reached(WriteStep::Durable)?;
-                committer.newest.write(incarnation)?;
+                committer.newest.write(&*self.disk, &self.dir, incarnation)?;
                 committer.file = file;
                 self.activate_segment(committer, slot, incarnation, extent);
                 self.publish_moved(committer);

@@ -18,24 +18,15 @@ const FILE_NAME: &str = "newest";
 /// The incarnation, and its CRC.
 const FILE_BYTES: usize = 8 + 4;
 
-/// The open file, unless the disk was too full to create it.
+/// The open file, unless it does not exist yet.
 #[derive(Clone)]
 pub(super) struct NewestFile(Option<Arc<dyn DiskFile>>);
 
 impl NewestFile {
-    /// Opens or creates the file. `names` are the files in `dir`.
+    /// Opens the file, if it is among `names`, the files in `dir`.
     pub(super) fn open(disk: &dyn Disk, dir: &Path, names: &[String]) -> Result<Self, Error> {
-        let path = dir.join(FILE_NAME);
-        let opened = if names.iter().any(|name| name == FILE_NAME) {
-            disk.open(&path)
-        } else {
-            disk.create(&path).and_then(|file| disk.sync_dir(dir).map(|()| file))
-        };
-        match opened {
-            Ok(file) => Ok(Self(Some(file))),
-            Err(Error::DiskFull { .. }) => Ok(Self(None)),
-            Err(error) => Err(error),
-        }
+        let exists = names.iter().any(|name| name == FILE_NAME);
+        Ok(Self(exists.then(|| disk.open(&dir.join(FILE_NAME))).transpose()?))
     }
 
     /// An incarnation that the log has reached, or 0 if none is known.
@@ -46,13 +37,25 @@ impl NewestFile {
         Ok(Fields::new(&bytes).u64().filter(|incarnation| encode(*incarnation) == bytes).unwrap_or(0))
     }
 
-    /// Records a segment whose head is durable. A full disk must not stop the log for this.
-    pub(super) fn write(&self, incarnation: u64) -> Result<(), Error> {
-        let Some(file) = &self.0 else { return Ok(()) };
-        match file.write_at(0, &encode(incarnation)).and_then(|()| file.sync_data()) {
+    /// Records a segment whose head is durable. A full disk must not stop the log for this, so the file then
+    /// lags until the next segment. Only the first write needs new space.
+    pub(super) fn write(&mut self, disk: &dyn Disk, dir: &Path, incarnation: u64) -> Result<(), Error> {
+        match self.try_write(disk, dir, incarnation) {
             Err(Error::DiskFull { .. }) => Ok(()),
             result => result,
         }
+    }
+
+    fn try_write(&mut self, disk: &dyn Disk, dir: &Path, incarnation: u64) -> Result<(), Error> {
+        let file = if let Some(file) = &self.0 {
+            file
+        } else {
+            let file = disk.create(&dir.join(FILE_NAME))?;
+            disk.sync_dir(dir)?;
+            self.0.insert(file)
+        };
+        file.write_at(0, &encode(incarnation))?;
+        file.sync_data()
     }
 }
 
