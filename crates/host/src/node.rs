@@ -86,7 +86,7 @@ async fn run_until_stopped(config: Config, options: ProcessOptions) -> Result<()
         () = given_up => return Ok(()),
     };
     let services = Services::within(&node.state().config.limits);
-    let features = services.follow_features_of(&node);
+    let features = services.follow_features_of(&node).await;
     services.serve_console_of(&node, &features, options.is_supervised).await?;
     start_gateways(&services, &node, &features, gateways).await?;
 
