@@ -120,7 +120,7 @@ fn cut_everywhere_in_an_open(disk: &SimDisk, acknowledged: &[LogEntry], context:
 #[test]
 fn j16_a_recovery_whose_sync_failed_frees_nothing() {
     // The next recovery sees the head that this one wrote, although it never reached the disk.
-    for syncs in 0..3 {
+    for syncs in 0..4 {
         let disk = SimDisk::new(syncs);
         let wal = open(&disk);
         while wal.prepare_step().unwrap() {}
@@ -130,7 +130,7 @@ fn j16_a_recovery_whose_sync_failed_frees_nothing() {
         for failures in 1..5 {
             disk.fail_sync_at(syncs);
             let opened = try_open(&disk);
-            assert_eq!(opened.is_err(), syncs < 2, "a head and a mark are synced");
+            assert_eq!(opened.is_err(), syncs < 3, "a head, the file `newest` and a mark are synced");
             drop(opened);
             disk.heal();
             disk.kill();
