@@ -5,8 +5,9 @@ It knows no protocol and imports only the standard library, so it works beside a
 """
 
 from .balancer import Balancer
-from .cluster import NODES, Cluster, Login
+from .cluster import NODES, OLD_LEVEL, Cluster, Login
 from .dev import DevCluster
+from .failover import Failover
 from .ports import DEV_PORT_SPACING, free_dev_port, free_ports
 from .program import Program
 from .repository import ROOT
@@ -18,12 +19,14 @@ __all__ = [
     "ADMINISTRATOR",
     "DEV_PORT_SPACING",
     "NODES",
+    "OLD_LEVEL",
     "PASSWORD",
     "ROOT",
     "TIMEOUT_S",
     "Balancer",
     "Cluster",
     "DevCluster",
+    "Failover",
     "Login",
     "Program",
     "SecuredCluster",

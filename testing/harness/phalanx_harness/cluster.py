@@ -6,12 +6,14 @@ import contextlib
 import functools
 import json
 import os
+import signal
 import subprocess
 import sys
 import tempfile
 import time
 import urllib.request
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any, NamedTuple, Self
 
@@ -20,6 +22,8 @@ from .waiting import TIMEOUT_S, wait_until
 
 NODES = (1, 2, 3)
 SHARDS = 4
+#: The feature level from which failover tests also run. It is that of 0.2.0, the first with all gateways.
+OLD_LEVEL = 9
 #: Time limit for a node to stop before it is killed, seconds.
 STOP_S = 15
 #: After a failure, so many lines of each node's log are shown.
@@ -55,6 +59,7 @@ class Cluster:
         gateway_config: str = "",
         console: str = "",
         console_config: str = "",
+        first_level: int | None = None,
     ) -> None:
         """`wal` has the sections `[wal]` and `[limits]`; empty, it gives the defaults.
 
@@ -64,10 +69,13 @@ class Cluster:
         in `console`, each serves the console on its `console_ports`. `gateway_config` and `console_config` have
         further keys of these sections. In the first, `{second_port}` stands for the node's `second_ports`,
         and `{address}` for its `gateway_addresses`.
+
+        With `first_level`, the cluster has that feature level, and not the newest, until `raise_level`.
         """
         self.binary = Path(binary).resolve()
         self.nodes = nodes
         self.gateway = gateway
+        self.first_level = first_level
         self._shards = shards
         self._cluster_config = cluster_config
         self._gateway_config = gateway_config
@@ -97,6 +105,8 @@ class Cluster:
             for node in self.nodes:
                 self.start(node)
             self.wait_ready()
+            if self.first_level is not None:
+                self._check_level(self.first_level)
         except BaseException as error:
             self.__exit__(type(error))
             raise
@@ -122,9 +132,12 @@ class Cluster:
         config.write_text(self._config(node))
         # The node ends with its standard input, so it does not outlive a test that is killed.
         command = [str(self.binary), "server", "--until-stdin-closes", "--config", str(config)]
+        variables = clean_environment()
+        if self.first_level is not None:
+            variables["PHALANX_TEST_FOUNDING_LEVEL"] = str(self.first_level)
         with open(self.log(node), "ab") as log:
             self._processes[node] = subprocess.Popen(
-                command, stdin=subprocess.PIPE, stdout=log, stderr=log, env=clean_environment()
+                command, stdin=subprocess.PIPE, stdout=log, stderr=log, env=variables
             )
 
     def wait_ready(self, timeout_s: float = TIMEOUT_S) -> None:
@@ -165,6 +178,33 @@ class Cluster:
         self.kill(node)
         yield
         self.restart(node)
+
+    def raise_level(self) -> None:
+        """Raises the feature level from `first_level` to the newest. All nodes must be running."""
+        assert self.first_level is not None, "the cluster was founded at the newest level"
+        self._check_level(self.first_level)
+        newest = self.ask("cluster", "upgrade", "--yes")["newest_level"]
+        assert newest > self.first_level, f"the nodes know no level above {self.first_level}"
+        self._check_level(newest)
+
+    def each_level(self, traffic: Callable[[], None] | None = None) -> Iterator[None]:
+        """Runs a loop's body once. With `first_level`, it then raises the level and runs the body again.
+
+        Killed nodes are started before the rise, which needs them all. A test whose clients do not run by
+        themselves passes `traffic`, which is called again and again while the level rises.
+        """
+        yield
+        if self.first_level is None:
+            return
+        for node in [node for node in self.nodes if self._processes[node].returncode == -signal.SIGKILL]:
+            self.start(node)
+        self.wait_ready()
+        with ThreadPoolExecutor(1) as thread:
+            rise = thread.submit(self.raise_level)
+            while traffic and not rise.done():
+                traffic()
+            rise.result()
+        yield
 
     def pid(self, node: int) -> int:
         return self._processes[node].pid
@@ -208,6 +248,17 @@ class Cluster:
         """The node that leads a queue."""
         return int(self.ask("queue", "info", queue)["leader_node"])
 
+    def make_leader(self, queue: str, node: int) -> None:
+        """Lets a node lead a queue's shard, as soon as it has caught up."""
+
+        def leads() -> bool:
+            info = self.ask("queue", "info", queue)
+            if info["leader_node"] != node:
+                self.run("cluster", "transfer-leader", str(info["shard"]), str(node))
+            return bool(info["leader_node"] == node)
+
+        wait_until(f"node {node} leads {queue}", leads)
+
     def metric(self, node: int, series: str) -> float:
         """The value of a series that the node must have. Labels are written as on its page."""
         lines = self._get(node, "metrics").splitlines()
@@ -218,6 +269,11 @@ class Cluster:
     def metric_sum(self, series: str) -> float:
         """The sum over all nodes."""
         return sum(self.metric(node, series) for node in self.nodes)
+
+    def _check_level(self, expected: int) -> None:
+        """A binary that ignored `first_level` would pass all tests, at the wrong level."""
+        level = self.ask("cluster", "status", "--wait")["feature_level"]
+        assert level == expected, f"the cluster has feature level {level}, not {expected}"
 
     def _get(self, node: int, page: str) -> str:
         with urllib.request.urlopen(f"http://127.0.0.1:{self.admin_ports[node]}/{page}", timeout=TIMEOUT_S) as response:

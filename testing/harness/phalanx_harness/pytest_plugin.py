@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from .cluster import Cluster
+from .cluster import OLD_LEVEL, Cluster
 from .repository import binary
 
 #: `pytest.raises` and `pytest.fail` raise the second, which is no `Exception`.
@@ -24,6 +24,13 @@ def pytest_configure() -> None:
 def phalanx() -> Path:
     """The binary under test."""
     return binary()
+
+
+@pytest.fixture(scope="module", params=[None, OLD_LEVEL], ids=["newest", f"from-level-{OLD_LEVEL}"])
+def first_level(request: pytest.FixtureRequest) -> int | None:
+    """The option of `Cluster`. A test that uses it runs at the newest feature level, and from an old one."""
+    level: int | None = request.param
+    return level
 
 
 @pytest.hookimpl(wrapper=True)
