@@ -28,9 +28,9 @@ def consume_alone(url):
     return channel
 
 
-def wait_for_progress(clients):
+def wait_for_progress(clients, messages):
     """The time limit is for each message: on a busy machine, Celery takes minutes for all of them."""
-    goals = {client: len(client.numbers("received")) + PROGRESS for client in clients}
+    goals = {client: len(client.numbers("received")) + messages for client in clients}
     for client, goal in goals.items():
         while (count := len(client.numbers("received"))) < goal:
             client.wait_for("received", count + 1)
@@ -42,8 +42,8 @@ def numbers(client, kind):
 
 
 @pytest.fixture(scope="module")
-def cluster(phalanx):
-    with Cluster(phalanx, shards=1, gateway="amqp") as cluster:
+def cluster(phalanx, first_level):
+    with Cluster(phalanx, shards=1, gateway="amqp", first_level=first_level) as cluster:
         yield cluster
 
 
@@ -69,12 +69,17 @@ def clients(nodejs, cluster):
     with ExitStack() as stack:
         stack.enter_context(Program("worker", worker, HERE))
         clients = {name: stack.enter_context(Program(name, words, HERE)) for name, words in commands.items()}
-        wait_for_progress(clients.values())
-        _holder = consume_alone(killed)
-        cluster.kill(leader)
-        # A client that recovers asks once, while the consumer of the dead node still counts.
-        consume_alone(other).connection.close()
-        wait_for_progress(clients.values())
+        # Celery decides how long this takes, so two levels share its messages.
+        messages = PROGRESS // 2 if cluster.first_level else PROGRESS
+        for _ in cluster.each_level():
+            # The other two nodes have the clients that must not notice, so the same node is killed each time.
+            cluster.make_leader("probe", leader)
+            wait_for_progress(clients.values(), messages)
+            _holder = consume_alone(killed)
+            cluster.kill(leader)
+            # A client that recovers asks once, while the consumer of the dead node still counts.
+            consume_alone(other).connection.close()
+            wait_for_progress(clients.values(), messages)
         stop.touch()
         yield clients
 

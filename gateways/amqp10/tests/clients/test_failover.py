@@ -14,15 +14,15 @@ from pathlib import Path
 from typing import NamedTuple
 
 import pytest
-from phalanx_harness import Balancer, Cluster, Program
+from phalanx_harness import Cluster, Failover, Program
 from proton import Message
 from with_proton import CREDIT, Topic, connect, subscribe
 
 HERE = Path(__file__).resolve().parent
 #: Each program forwards so many messages before and after each kill.
 STAGE_MESSAGES = 30
-#: Published right after the subscribers have lost their node. No round has these numbers.
-WHILE_AWAY = range(-10, 0)
+#: So many are published right after the subscribers have lost their node.
+AWAY_MESSAGES = 10
 LAST = "last"
 CLIENTS = ["proton", "rhea", "fe2o3"]
 #: rhea has no transactions.
@@ -38,6 +38,8 @@ class Outcome(NamedTuple):
     #: The rounds and numbers in its two queues.
     left: list[tuple[int, int]]
     right: list[tuple[int, int]]
+    #: The numbers that were published while it had no node.
+    while_away: list[int]
 
     def copies(self):
         return Counter(self.waiting + [number for _, number in self.left])
@@ -56,6 +58,14 @@ def publish(address, name, bodies):
             publisher.send(Message(str(body)))
 
 
+def publish_while_away(address, programs, published):
+    """The numbers are negative, so that no round has them."""
+    numbers = [-1 - len(published) - index for index in range(AWAY_MESSAGES)]
+    for program in programs:
+        publish(address, program.name, numbers)
+    published.extend(numbers)
+
+
 def read_to_last(receiver):
     while (body := receiver.receive().body) != LAST:
         receiver.accept()
@@ -67,7 +77,7 @@ def read_queue(connection, queue):
     return list(read_to_last(connection.create_receiver(queue, CREDIT)))
 
 
-def read_outcome(address, program):
+def read_outcome(address, program, while_away):
     program.wait_for_success()
     name = program.name
     publish(address, name, [LAST])
@@ -75,7 +85,7 @@ def read_outcome(address, program):
         waiting = [number for (number,) in read_to_last(subscribe(connection, name))]
         left = read_queue(connection, f"{name}-left")
         right = read_queue(connection, f"{name}-right")
-    return Outcome(program, waiting, left, right)
+    return Outcome(program, waiting, left, right, while_away)
 
 
 def print_failures(program):
@@ -85,14 +95,14 @@ def print_failures(program):
 
 
 @pytest.fixture(scope="module")
-def nodes(phalanx):
-    with Cluster(phalanx, shards=1, gateway="amqp10") as nodes:
+def nodes(phalanx, first_level):
+    with Cluster(phalanx, shards=1, gateway="amqp10", first_level=first_level) as nodes:
         yield nodes
 
 
 @pytest.fixture(scope="module")
 def outcomes(nodejs, fe2o3, nodes):
-    """Runs all programs through both kills. Yields their outcomes by name."""
+    """Runs all programs through all kills. Yields their outcomes by name."""
     commands = {
         "proton": [sys.executable, HERE / "with_proton.py"],
         "rhea": [*nodejs, HERE / "with_rhea.js"],
@@ -102,28 +112,24 @@ def outcomes(nodejs, fe2o3, nodes):
     queue = "proton-left"
     with contextlib.ExitStack() as stack:
         nodes.ask("queue", "create", queue)
-        leader = nodes.leader(queue)
-        by_preference = sorted(nodes.nodes, key=lambda node: node == leader)
-        balancer = Balancer([nodes.gateway_ports[node] for node in by_preference])
+        failover = Failover(nodes, queue)
         programs = []
         for name, command in commands.items():
-            program = stack.enter_context(Program(name, [*command, balancer.address, name], nodes.directory))
+            program = stack.enter_context(Program(name, [*command, failover.address, name], nodes.directory))
             stack.callback(print_failures, program)
             programs.append(program)
-        wait_for_progress(programs)
-        with nodes.killed(nodes.leader(queue)):
-            wait_for_progress(programs)
-        nodes.kill(by_preference[balancer.position])
-        for program in programs:
-            publish(balancer.address, program.name, WHILE_AWAY)
-        wait_for_progress(programs)
+        away = []
+        failover.run(
+            lambda: wait_for_progress(programs),
+            lambda: publish_while_away(failover.address, programs, away),
+        )
         (nodes.directory / "stop").touch()
-        yield {program.name: read_outcome(balancer.address, program) for program in programs}
+        yield {program.name: read_outcome(failover.address, program, away) for program in programs}
 
 
 @pytest.mark.parametrize("name", CLIENTS)
 def test_forwarded_messages_are_stored_once_and_in_order(outcomes, name):
-    program, _, left, right = outcomes[name]
+    program, _, left, right, _ = outcomes[name]
     for queue in (left, right):
         assert queue == sorted(set(queue))
         assert set(program.events("forwarded")) <= set(queue)
@@ -132,7 +138,7 @@ def test_forwarded_messages_are_stored_once_and_in_order(outcomes, name):
 @pytest.mark.parametrize("name", CLIENTS)
 def test_a_durable_subscription_misses_nothing(outcomes, name):
     outcome = outcomes[name]
-    assert {*outcome.program.numbers("published"), *WHILE_AWAY} <= set(outcome.copies())
+    assert {*outcome.program.numbers("published"), *outcome.while_away} <= set(outcome.copies())
 
 
 @pytest.mark.parametrize("name", TRANSACTIONAL)
@@ -145,6 +151,6 @@ def test_a_transaction_is_whole_or_absent(outcomes, name):
 
 @pytest.mark.parametrize("name", TRANSACTIONAL)
 def test_a_rolled_back_transaction_stores_nothing(outcomes, name):
-    program, _, left, _ = outcomes[name]
+    program, _, left, _, _ = outcomes[name]
     aborted = set(program.events("aborted"))
     assert aborted and aborted.isdisjoint(left)

@@ -1,5 +1,6 @@
 """Requests, curl and Proton against three nodes with access rules."""
 
+import itertools
 import subprocess
 import uuid
 from concurrent.futures import ThreadPoolExecutor
@@ -7,7 +8,7 @@ from contextlib import closing, suppress
 
 import pytest
 import requests
-from phalanx_harness import PASSWORD, TIMEOUT_S, Login, SecuredCluster
+from phalanx_harness import OLD_LEVEL, PASSWORD, TIMEOUT_S, Login, SecuredCluster
 from proton import Message, float32, int32, ulong
 from proton.utils import BlockingConnection
 
@@ -156,16 +157,34 @@ def test_requests_and_replies_cross_to_amqp_and_back(nodes, app):
             assert nodes.call(app, "DELETE", JOBS, params=selector).text == "thanks"
 
 
+def check_a_killed_leader(nodes, app):
+    numbers = itertools.count()
+
+    def exchange(node, count, victim=None):
+        """Gets wait for so many puts. Half way, the `victim` is killed."""
+        bodies = [str(next(numbers)) for _ in range(count)]
+        wait = {"wait": 20_000}
+        with ThreadPoolExecutor(1) as pool:
+            gets = [pool.submit(nodes.call, app, "DELETE", JOBS, node, params=wait) for _ in bodies]
+            for done, body in enumerate(bodies, 1):
+                assert nodes.call(app, "POST", JOBS, node, data=body).status_code == 201
+                if victim and done == count // 2:
+                    nodes.kill(victim)
+            assert [get.result().text for get in gets] == bodies
+
+    for _ in nodes.each_level(lambda: exchange(node=1, count=1)):
+        leader = nodes.leader("JOBS")
+        node = leader % 3 + 1
+        exchange(node, 20, victim=leader)
+        assert nodes.call(app, "DELETE", JOBS, node).status_code == 204
+        nodes.restart(leader)
+
+
 def test_a_killed_leader_loses_and_repeats_nothing(nodes, app):
-    leader = nodes.leader("JOBS")
-    node = leader % 3 + 1
-    bodies = [str(number) for number in range(20)]
-    with ThreadPoolExecutor(1) as pool:
-        gets = [pool.submit(nodes.call, app, "DELETE", JOBS, node, params={"wait": 20_000}) for _ in bodies]
-        for body in bodies:
-            assert nodes.call(app, "POST", JOBS, node, data=body).status_code == 201
-            if body == "9":
-                nodes.kill(leader)
-        assert [get.result().text for get in gets] == bodies
-    assert nodes.call(app, "DELETE", JOBS, node).status_code == 204
-    nodes.restart(leader)
+    check_a_killed_leader(nodes, app)
+
+
+def test_a_killed_leader_loses_and_repeats_nothing_from_an_old_level(phalanx):
+    with MqCluster(phalanx, gateway="ibmmq", first_level=OLD_LEVEL) as nodes:
+        nodes.ask("import", "ibm-mq", stdin=MQSC)
+        check_a_killed_leader(nodes, nodes.create_user("app"))

@@ -9,7 +9,7 @@ import sys
 from pathlib import Path
 
 import pytest
-from phalanx_harness import Balancer, Cluster, Program, wait_until
+from phalanx_harness import Cluster, Failover, Program, wait_until
 from sdk import connect, subscription_path, topic_path
 
 HERE = Path(__file__).resolve().parent
@@ -62,25 +62,19 @@ def drain(nodes, program):
 
 
 @pytest.fixture(scope="module")
-def programs(phalanx, node_packages):
-    """The programs by name, after both kills and with empty subscriptions."""
-    with Cluster(phalanx, gateway="pubsub") as nodes, contextlib.ExitStack() as stack:
+def programs(phalanx, node_packages, first_level):
+    """The programs by name, after all kills and with empty subscriptions."""
+    nodes = Cluster(phalanx, gateway="pubsub", first_level=first_level)
+    with nodes, contextlib.ExitStack() as stack:
         create(connect(nodes.gateway_addresses[1]))
-        queue = "/python"
-        leader = nodes.leader(queue)
-        by_preference = sorted(nodes.nodes, key=lambda node: node == leader)
-        balancer = Balancer([nodes.gateway_ports[node] for node in by_preference])
+        failover = Failover(nodes, "/python")
         with pytest.MonkeyPatch.context() as patch:
-            patch.setenv("PUBSUB_EMULATOR_HOST", balancer.address)
+            patch.setenv("PUBSUB_EMULATOR_HOST", failover.address)
             started = [
                 stack.enter_context(Program(name, [*command, name], nodes.directory))
                 for name, command in PROGRAMS.items()
             ]
-        wait_for_progress(started)
-        with nodes.killed(nodes.leader(queue)):
-            wait_for_progress(started)
-        nodes.kill(by_preference[balancer.position])
-        wait_for_progress(started)
+        failover.run(lambda: wait_for_progress(started))
         (nodes.directory / "stop").touch()
         for program in started:
             drain(nodes, program)

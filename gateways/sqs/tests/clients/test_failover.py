@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 from balancer import Balancer
-from phalanx_harness import NODES, ROOT, Cluster, wait_until
+from phalanx_harness import NODES, OLD_LEVEL, ROOT, Cluster, Program, wait_until
 from sdk import connect, endpoint_of, queue_arn
 
 HERE = Path(__file__).resolve().parent
@@ -20,6 +20,8 @@ EXAMPLE = ROOT / "examples/sqs/orders.py"
 STUCK_S = 180
 #: A visibility timeout that no run reaches: a message that a lost answer hides would be missing.
 NEVER_S = 3600
+#: An endless program processes so many orders before and after each kill.
+STAGE_ORDERS = 10
 
 
 @pytest.fixture(scope="module")
@@ -68,10 +70,24 @@ def read_orders(program, orders, count):
             orders.append((customer, int(number)))
 
 
-def check_program(nodes, balancer, command, queue, count, visibility_s=NEVER_S):
-    """No order is lost or stored twice. Without timeouts, none is processed twice or out of its FIFO order."""
+def create_queue(balancer, queue, visibility_s=NEVER_S):
     fifo = {"FifoQueue": "true"} if queue.endswith(".fifo") else {}
     connect(balancer.endpoint).create_queue(QueueName=queue, Attributes={"VisibilityTimeout": str(visibility_s)} | fifo)
+
+
+def check_processed_once(nodes, queue, orders, count):
+    assert len(orders) == nodes.ask("queue", "info", queue)["acked_total"] == count, orders
+
+
+def check_stored_once_and_in_order(nodes, queue, orders, count):
+    assert sorted({number for _, number in orders}) == list(range(count)), orders
+    assert nodes.ask("queue", "info", queue)["sent_total"] == count, "a send was stored twice"
+    assert not queue.endswith(".fifo") or sorted(orders, key=lambda order: order[0]) == sorted(orders), orders
+
+
+def check_program(nodes, balancer, command, queue, count, visibility_s=NEVER_S):
+    """No order is lost or stored twice. Without timeouts, none is processed twice or out of its FIFO order."""
+    create_queue(balancer, queue, visibility_s)
     balancer.lost.clear()
     orders = []
     with running([*command, queue, str(count)], balancer.endpoint) as program:
@@ -81,10 +97,8 @@ def check_program(nodes, balancer, command, queue, count, visibility_s=NEVER_S):
             read_orders(program, orders, count)
             if visibility_s == NEVER_S:
                 assert program.wait() == 0
-                assert len(orders) == nodes.ask("queue", "info", queue)["acked_total"] == count, orders
-    assert sorted({number for _, number in orders}) == list(range(count)), orders
-    assert nodes.ask("queue", "info", queue)["sent_total"] == count, "a send was stored twice"
-    assert not fifo or sorted(orders, key=lambda order: order[0]) == sorted(orders), orders
+                check_processed_once(nodes, queue, orders, count)
+    check_stored_once_and_in_order(nodes, queue, orders, count)
     assert b"SendMessage" in balancer.lost
 
 
@@ -105,6 +119,37 @@ def test_the_aws_cli_processes_each_order_once(nodes, balancer):
 def test_celery_runs_each_task_at_least_once(nodes, balancer):
     # Celery does not repeat a receive, so the messages of a lost answer come after their timeout.
     check_program(nodes, balancer, [sys.executable, HERE / "celery_orders.py"], "celery", 40, visibility_s=3)
+
+
+def test_boto3_processes_each_order_once_from_an_old_level(phalanx):
+    """The example could end before the level rises, so these programs go on until they are told to stop."""
+    queues = ["orders", "orders.fifo"]
+
+    def wait_for_progress():
+        for program, count in [(program, len(program.events("processed"))) for program in programs]:
+            program.wait_for("processed", count + STAGE_ORDERS)
+
+    # With one shard, both queues have one leader.
+    nodes = Cluster(phalanx, shards=1, gateway="sqs", first_level=OLD_LEVEL)
+    with nodes, contextlib.ExitStack() as stack:
+        balancer = Balancer(nodes.gateway_ports.values())
+        programs = []
+        for queue in queues:
+            create_queue(balancer, queue)
+            command = [sys.executable, "-u", HERE / "endless_orders.py", balancer.endpoint, queue]
+            programs.append(stack.enter_context(Program(queue, command, nodes.directory)))
+        for _ in nodes.each_level():
+            balancer.lost.clear()
+            wait_for_progress()
+            nodes.kill(nodes.leader(queues[0]))
+            wait_for_progress()
+            assert b"SendMessage" in balancer.lost
+        (nodes.directory / "stop").touch()
+        for queue, program in zip(queues, programs):
+            program.wait_for_success()
+            orders, (count,) = program.events("processed"), program.numbers("sent")
+            check_processed_once(nodes, queue, orders, count)
+            check_stored_once_and_in_order(nodes, queue, orders, count)
 
 
 def test_attributes_read_back_as_set_while_each_node_is_killed(nodes, sqs):
