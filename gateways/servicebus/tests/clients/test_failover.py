@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 from azure.servicebus.management import CorrelationRuleFilter
-from phalanx_harness import NODES, Balancer, Cluster, Program, wait_until
+from phalanx_harness import NODES, OLD_LEVEL, Cluster, Failover, Program, wait_until
 from sdk import ANY_KEY, Namespace, connection_string, plain_administration
 
 HERE = Path(__file__).resolve().parent
@@ -52,25 +52,25 @@ def wait_until_done(nodes, program):
     wait_until(f"{program.name} has completed everything", is_empty)
 
 
-@pytest.fixture(scope="module", params=["plain", "tls"])
+@pytest.fixture(scope="module", params=["plain", "tls", f"from-level-{OLD_LEVEL}"])
 def nodes(request, phalanx):
-    tls = request.param == "tls"
-    nodes = Namespace(phalanx, nodes=NODES) if tls else Cluster(phalanx, shards=1, gateway="servicebus")
+    if request.param == "tls":
+        nodes = Namespace(phalanx, nodes=NODES)
+    else:
+        first_level = None if request.param == "plain" else OLD_LEVEL
+        nodes = Cluster(phalanx, shards=1, gateway="servicebus", first_level=first_level)
     with nodes:
         yield nodes
 
 
 @pytest.fixture(scope="module")
 def programs(nodejs, nodes):
-    """The programs by name, after both kills. They have stopped sending, and have completed everything."""
+    """The programs by name, after all kills. They have stopped sending, and have completed everything."""
     tls = isinstance(nodes, Namespace)
     with contextlib.ExitStack() as stack:
         create(nodes.administration() if tls else plain_administration(nodes.gateway_addresses[1]))
-        queue = f"{TOPIC}/python"
-        leader = nodes.leader(queue)
-        by_preference = sorted(nodes.nodes, key=lambda node: node == leader)
-        balancer = Balancer([nodes.gateway_ports[node] for node in by_preference])
-        text = connection_string(balancer.address, nodes.key if tls else ANY_KEY, tls)
+        failover = Failover(nodes, f"{TOPIC}/python")
+        text = connection_string(failover.address, nodes.key if tls else ANY_KEY, tls)
         trust = ["env", f"NODE_EXTRA_CA_CERTS={nodes.authority}"] if tls else []
         python = [sys.executable, HERE / "with_python.py"]
         node = [*trust, *nodejs, HERE / "with_node.js"]
@@ -78,11 +78,7 @@ def programs(nodejs, nodes):
         for name in PROGRAMS:
             command = python if name.startswith("python") else node
             programs.append(stack.enter_context(Program(name, [*command, text, name], nodes.directory)))
-        wait_for_progress(programs)
-        with nodes.killed(nodes.leader(queue)):
-            wait_for_progress(programs)
-        nodes.kill(by_preference[balancer.position])
-        wait_for_progress(programs)
+        failover.run(lambda: wait_for_progress(programs))
         (nodes.directory / "stop").touch()
         for program in programs:
             wait_until_done(nodes, program)
