@@ -11,11 +11,11 @@ from aws_lambda_powertools.utilities.parser.models import SnsNotificationModel
 from balancer import Balancer
 from botocore.exceptions import ClientError
 from endpoint import Endpoint, get, verified
-from phalanx_harness import NODES, PASSWORD, Login, SecuredCluster, wait_until
+from phalanx_harness import NODES, OLD_LEVEL, PASSWORD, Login, SecuredCluster, wait_until
 from sdk import connect, endpoint_of, queue_arn
 
 RAW = {"RawMessageDelivery": "true"}
-#: Messages that each topic gets while the nodes are killed.
+#: Messages that each topic gets while the nodes are killed, at each level.
 MESSAGES = 90
 
 
@@ -28,9 +28,13 @@ def authority():
         yield authority
 
 
+def sns_cluster(phalanx, **options):
+    return SecuredCluster(phalanx, gateway="sqs", gateway_config="http_hosts = '127.0.0.1'", **options)
+
+
 @pytest.fixture(scope="module")
 def nodes(phalanx, authority):
-    with SecuredCluster(phalanx, gateway="sqs", gateway_config="http_hosts = '127.0.0.1'") as cluster:
+    with sns_cluster(phalanx) as cluster:
         yield cluster
 
 
@@ -235,8 +239,9 @@ def test_a_denying_policy_and_encryption_are_accepted_with_a_warning(nodes, sqs,
     wait_until("the log has both warnings", lambda: warning_count() == 2)
 
 
-def test_queues_get_each_message_once_and_in_order_while_nodes_are_killed(nodes, key, sqs, sns):
+def check_deliveries_while_nodes_are_killed(nodes, key):
     """Each node is killed in turn, so each relay and each leader is."""
+    sqs, sns = (connect(endpoint_of(nodes, 1), service, key) for service in ["sqs", "sns"])
     balanced = connect(Balancer(nodes.gateway_ports.values()).endpoint, "sns", key)
     fifo = sns.create_topic(Name="orders.fifo", Attributes={"FifoTopic": "true", "ContentBasedDeduplication": "true"})
     topics = [fifo["TopicArn"], sns.create_topic(Name="orders")["TopicArn"]]
@@ -255,7 +260,7 @@ def test_queues_get_each_message_once_and_in_order_while_nodes_are_killed(nodes,
             published.append(f"order {len(published)}")
 
     with ThreadPoolExecutor() as threads:
-        for node in NODES:
+        for node in (node for _ in nodes.each_level(lambda: publish(1)) for node in NODES):
             before = len(published)
             publishing = threads.submit(publish, MESSAGES // len(NODES))
             wait_until("some are published", lambda before=before: len(published) > before)
@@ -265,6 +270,15 @@ def test_queues_get_each_message_once_and_in_order_while_nodes_are_killed(nodes,
     for queue in queues:
         assert take(sqs, queue, len(published)) == published, queue
         assert nodes.ask("queue", "info", queue)["sent_total"] == len(published), queue
+
+
+def test_queues_get_each_message_once_and_in_order_while_nodes_are_killed(nodes, key):
+    check_deliveries_while_nodes_are_killed(nodes, key)
+
+
+def test_queues_get_each_message_once_and_in_order_from_an_old_level(phalanx):
+    with sns_cluster(phalanx, first_level=OLD_LEVEL) as nodes:
+        check_deliveries_while_nodes_are_killed(nodes, nodes.create_user("owner"))
 
 
 def test_a_node_that_starts_names_each_outdated_subscription(nodes, sqs, sns):
