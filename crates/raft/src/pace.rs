@@ -1,7 +1,7 @@
 //! Measures how slow this node's disk, its peers' disks and the links to them are, so that timers can follow.
 //!
-//! Invariant: neither one slow sample nor an outage of a link changes its estimate, so they do not delay the
-//! next failover.
+//! Invariant: once a link has been measured, neither one slow sample nor an outage changes its estimate, so
+//! they do not delay the next failover.
 
 use std::time::Duration;
 

@@ -4,9 +4,9 @@
 //! of a head, the file looks as it did before, and the log would be silently shorter. The only other way to
 //! notice is to read all free files at every start.
 //!
-//! Invariant: the file never names a segment whose head was not synced. It is durable before anything
-//! in that segment is acknowledged. A start accepts one that lags, or is missing or corrupt, so older
-//! releases can ignore it.
+//! Invariant: the file never names a segment whose head was not synced. Unless the disk is too full to
+//! write it, it is durable before anything in that segment is acknowledged. A start accepts one that lags, or
+//! is missing or corrupt, so older releases can ignore it.
 
 use crate::disk::{Disk, DiskFile};
 use crate::error::Error;

@@ -24,7 +24,8 @@ def send_orders():
         sqs.send_message(QueueUrl=queue, MessageBody=f"{customer} {number}", **fifo)
 
 
-sending, processed = ThreadPoolExecutor().submit(send_orders), set()
+sending = ThreadPoolExecutor().submit(send_orders)
+processed = set()
 while not sending.done() or len(processed) < sending.result():
     answer = sqs.receive_message(QueueUrl=queue, MaxNumberOfMessages=10, WaitTimeSeconds=1)
     for message in answer.get("Messages", []):
