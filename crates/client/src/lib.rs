@@ -106,6 +106,7 @@ mod transaction;
 mod transaction_calls;
 mod transaction_home;
 
+pub use admin::Declaration;
 pub use admin::GroupState;
 pub use admin::MessageState;
 pub use admin::ResourceKind;
@@ -157,6 +158,7 @@ pub use id::{Id, ParseIdError};
 pub use message::{Message, SendReceipt, Sent};
 pub use metrics::{HandlerOutcome, Metrics, QueueName, SettleKind, StreamKind};
 pub use parts::PartInfo;
+pub use phalanx_levels::{Trait, Traits};
 pub use phalanx_proto::channel::Channel;
 pub use phalanx_proto::encoded::{MessageFields, MessageView};
 pub use phalanx_proto::health::{ConditionKind, NodeCondition};

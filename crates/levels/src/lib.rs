@@ -1,7 +1,8 @@
 //! Feature levels of Phalanx: a cluster may use a feature only once all its nodes support it. This keeps
 //! replicas of different versions identical during a rolling upgrade.
 //!
-//! Nodes, gateways and clients all ask [`Feature`], so the level of a feature is written down once.
+//! Nodes, gateways and clients all ask [`Feature`], so the level of a feature is written down once. So is
+//! each [`Trait`] that an object can have.
 
 /// The newest feature level that this version knows.
 pub const LEVEL: u32 = 11;
@@ -36,8 +37,10 @@ macro_rules! features {
 }
 
 mod table;
+mod traits;
 
 pub use table::Feature;
+pub use traits::{Trait, Traits};
 
 impl Feature {
     /// Whether a cluster at `level` has this feature.

@@ -276,4 +276,6 @@ features! {
     /// memory. Old settle results expire. Leaders have idle producers and the remains of deleted queues
     /// forgotten, and so does the catalog removed nodes.
     Forgetting = 11,
+    /// A new object keeps the kind and the traits that its creator declares, and its rules follow from them.
+    Declarations = 11,
 }

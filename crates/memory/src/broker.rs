@@ -44,6 +44,7 @@ pub struct StartError(#[from] phalanx_server::StartError);
 /// started must keep running.
 pub struct MemoryBroker {
     config: NodeConfig,
+    founding_level: u32,
     pub(crate) network: MemoryNetwork,
     disk: Arc<SimDisk>,
     engine: Arc<MemoryEngine>,
@@ -85,11 +86,21 @@ impl MemoryBroker {
         Ok(broker)
     }
 
+    /// Starts a broker at an earlier feature level. It is for Phalanx's own tests, and not a stable API.
+    #[doc(hidden)]
+    pub async fn start_at_level(level: u32) -> Result<Self, StartError> {
+        let mut broker = Self::stopped(0, &[MemoryNetwork::default().at(BROKER_HOST)]);
+        broker.founding_level = level;
+        broker.restart().await?;
+        Ok(broker)
+    }
+
     /// Creates the node for the host at `index`, in a cluster of all `hosts`, without starting it.
     pub(crate) fn stopped(index: usize, hosts: &[MemoryNetwork]) -> Self {
         let disk = SimDisk::new(0);
         Self {
             config: config(index, hosts),
+            founding_level: phalanx_levels::LEVEL,
             network: hosts[index].clone(),
             engine: Arc::new(MemoryEngine::on_machine_of(disk.clone())),
             disk: Arc::new(disk),
@@ -165,7 +176,7 @@ impl MemoryBroker {
             span_sink: None,
             resident_bytes: phalanx_server::platform::resident_bytes,
             raft,
-            founding_level: phalanx_levels::LEVEL,
+            founding_level: self.founding_level,
             on_fatal: Arc::new(move |why| {
                 fatal.lock().get_or_insert(why);
             }),

@@ -3,10 +3,12 @@
 //!
 //! All times here are wall-clock times, so a move or a restore does not shift them.
 
+use phalanx_levels::{Trait, Traits};
+
 use crate::command::{QueueKind, QueueSettings};
 use crate::ids::{QueueUid, TimestampMs};
 use crate::limits::OUTBOX_PREFIX;
-use crate::recogniser::{Trait, Traits};
+use crate::recogniser::traits_of;
 
 /// Recent ends are those of the current period of this length and of the one before it, ms.
 pub const RECENT_PERIOD_MS: u64 = 300_000;
@@ -111,6 +113,9 @@ pub struct QueueBooks {
     /// as much.
     #[prost(bool, tag = "11")]
     pub is_upper_bound: bool,
+    /// See [`PutQueue::declared_traits`](crate::command::PutQueue::declared_traits).
+    #[prost(uint32, optional, tag = "300")]
+    pub declared_traits: Option<u32>,
 }
 
 /// What the row of a queue needs for the books in addition to `sent_total` and `acked_total`. Stored.
@@ -212,10 +217,11 @@ impl QueueBooks {
 
     /// Counts as withdrawn what an internal queue has discarded although no user has lost a message.
     pub fn relabel_housekeeping(&mut self) {
-        // The books outlast their queue, and keep only its name and whether it was a topic.
+        // The books outlast their queue, and keep none of its settings.
         let kind = if self.is_topic { QueueKind::Topic } else { QueueKind::Queue };
+        let declared = self.declared_traits.map(Traits::from_bits);
         let is_housekeeping =
-            Traits::of(kind, &self.name, &QueueSettings::default()).has(Trait::Housekeeping);
+            traits_of(declared, kind, &self.name, &QueueSettings::default()).has(Trait::Housekeeping);
         if !is_housekeeping && !self.name.starts_with(OUTBOX_PREFIX) {
             return;
         }

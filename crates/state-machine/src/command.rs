@@ -8,6 +8,7 @@ mod access;
 mod as_of;
 mod catalog;
 mod consumers;
+mod declaration;
 mod forget;
 mod groups;
 mod headers;
@@ -35,6 +36,7 @@ pub use consumers::{
     Attach, ConsumerProgress, Credit, Detach, LateAck, Receive, SetCredit, SetWindow, Settle, SettleAction,
     SettleItem, TokenRange,
 };
+pub use declaration::Declaration;
 pub use forget::Forget;
 pub use groups::{AckOrder, GroupMode};
 pub use headers::{HeaderChange, HeaderChanges};
@@ -457,6 +459,9 @@ pub struct PutQueue {
     /// New subscriptions and bindings only: where it begins; absent = after the last message.
     #[prost(message, optional, tag = "9")]
     pub start: Option<TopicPosition>,
+    /// For a new queue: its [`Declaration::trait_bits`]. Absent = it has no declaration, and is recognised.
+    #[prost(uint32, optional, tag = "300")]
+    pub declared_traits: Option<u32>,
 }
 
 /// See [`CommandKind::DropQueue`]. A retry succeeds without effect.

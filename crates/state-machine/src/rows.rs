@@ -465,6 +465,9 @@ pub struct QueueRow {
     /// How often it has forgotten sources: see [`Transfer::inbox_epoch`](crate::command::Transfer).
     #[prost(uint64, tag = "291")]
     pub inbox_epoch: u64,
+    /// See [`PutQueue::declared_traits`](crate::command::PutQueue::declared_traits).
+    #[prost(uint32, optional, tag = "300")]
+    pub declared_traits: Option<u32>,
 }
 
 /// The last round that a fair queue has reached in one priority. Stored.

@@ -22,6 +22,7 @@ mod channel;
 pub mod codec;
 mod config;
 mod connection;
+mod declarations;
 mod error;
 mod events;
 #[doc(hidden)]

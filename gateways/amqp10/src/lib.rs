@@ -16,6 +16,7 @@
 mod address;
 mod client_id;
 mod config;
+mod declarations;
 mod inspect;
 mod login;
 mod message;

@@ -13,6 +13,7 @@
 #![deny(missing_docs)]
 
 mod config;
+mod declarations;
 mod errors;
 pub mod fuzzing;
 mod import;

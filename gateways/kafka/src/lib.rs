@@ -28,6 +28,7 @@ pub mod codec;
 mod config;
 mod connection;
 mod coordinator;
+mod declarations;
 mod error;
 mod fetch_sessions;
 #[doc(hidden)]

@@ -1,7 +1,7 @@
 //! The trait that a protocol implements to be served by nodes and by `phalanx dev`.
 
 use futures::future::BoxFuture;
-use phalanx_client::{Annotations, Client, Id, Message};
+use phalanx_client::{Annotations, Client, Declaration, Id, Message, Trait};
 use phalanx_objects::{Kind, Owner, Stored};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -58,6 +58,13 @@ pub trait Gateway {
     /// listener that has a [`ListenerSpec::dev_port`].
     fn dev_environment(_config: &Self::Config, _address: &dyn Fn(&ListenerSpec) -> String) -> Environment {
         Vec::new()
+    }
+
+    /// What to pass to [`Admin::declaring`](phalanx_client::Admin::declaring) for an object that follows this
+    /// gateway's rules. `kind` is stored, so it must not change.
+    #[must_use]
+    fn declaration(kind: &str, traits: &[Trait]) -> Declaration {
+        Declaration::new(Self::NAME, kind, traits.iter().copied())
     }
 
     /// The object to which a native queue, topic or subscription belongs, if the gateway made it.

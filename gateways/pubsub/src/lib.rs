@@ -20,6 +20,7 @@ pub mod api;
 mod body;
 mod call;
 mod config;
+mod declarations;
 mod dispatch;
 mod errors;
 mod fields;

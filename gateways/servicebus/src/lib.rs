@@ -22,6 +22,7 @@ mod address;
 mod admin;
 mod auth;
 mod config;
+mod declarations;
 mod dev;
 mod emulator;
 mod entity;

@@ -22,6 +22,7 @@ pub mod auth;
 mod call;
 mod client_errors;
 pub mod config;
+mod declarations;
 mod effect;
 pub mod fuzzing;
 mod gateway;

@@ -7,8 +7,9 @@ use phalanx_levels::Feature;
 use phalanx_proto::v1;
 
 use super::{
-    Admin, AppliedPolicy, ExtraQueueSettings, ExtraSubscriptionSettings, ExtraTopicSettings, Policy, Queue,
-    QueueInfo, QueueSettings, Subscription, SubscriptionSettings, Topic, TopicInfo, TopicSettings,
+    Admin, AppliedPolicy, Declaration, ExtraQueueSettings, ExtraSubscriptionSettings, ExtraTopicSettings,
+    Policy, Queue, QueueInfo, QueueSettings, Subscription, SubscriptionSettings, Topic, TopicInfo,
+    TopicSettings,
 };
 use crate::parts::PartInfo;
 
@@ -28,6 +29,8 @@ pub struct Extended<T: Extensible> {
     policy_extras: Vec<ExtraQueueSettings>,
     /// The parts, if this is the info of a partitioned queue.
     pub(super) parts: Vec<PartInfo>,
+    /// What the object is, if this describes one.
+    declaration: Declaration,
 }
 
 /// A type that can be [`Extended`]. Other crates cannot implement it.
@@ -73,7 +76,13 @@ impl Admin {
 impl<T: Extensible> Extended<T> {
     /// Combines a base value with its extra settings.
     pub fn new(base: T, extra: T::Extra) -> Self {
-        Self { base, extra, policy_extras: Vec::new(), parts: Vec::new() }
+        Self {
+            base,
+            extra,
+            policy_extras: Vec::new(),
+            parts: Vec::new(),
+            declaration: Declaration::default(),
+        }
     }
 
     /// Converts the base value and keeps the extra settings, for example to wrap settings in a [`Policy`].
@@ -83,7 +92,18 @@ impl<T: Extensible> Extended<T> {
             extra: self.extra,
             policy_extras: self.policy_extras,
             parts: Vec::new(),
+            declaration: self.declaration,
         }
+    }
+
+    /// Returns what the queue, topic or subscription is, if this value describes one that nodes have reported.
+    #[must_use]
+    pub fn declaration(&self) -> &Declaration {
+        &self.declaration
+    }
+
+    pub(super) fn with_declaration(self, declaration: Option<v1::Declaration>) -> Self {
+        Self { declaration: Declaration::from_wire(declaration), ..self }
     }
 }
 
@@ -121,6 +141,7 @@ impl Extended<QueueInfo> {
             extra: self.extra.clone(),
             policy_extras,
             parts: Vec::new(),
+            declaration: self.declaration.clone(),
         }
     }
 }
@@ -129,7 +150,8 @@ impl Extended<TopicInfo> {
     /// Returns the topic's definition, including its extra settings.
     #[must_use]
     pub fn topic(&self) -> Extended<Topic> {
-        Extended::new(self.base.topic.clone(), self.extra.clone())
+        let topic = Extended::new(self.base.topic.clone(), self.extra.clone());
+        Extended { declaration: self.declaration.clone(), ..topic }
     }
 }
 

@@ -9,6 +9,7 @@ mod backup;
 mod bindings;
 mod colocation;
 mod dead_letter_reason;
+mod declaration;
 mod extended;
 mod groups;
 mod log;
@@ -42,6 +43,7 @@ pub use backoff::{Backoff, Growth};
 pub use backup::{BackupOptions, Restored};
 pub use bindings::{Binding, BindingInfo, Conditions};
 pub use dead_letter_reason::DeadLetterReason;
+pub use declaration::Declaration;
 pub use extended::{Extended, ExtendedAdmin, Extensible};
 pub use groups::{GroupState, OrderingGroup};
 pub use log::{LogMessage, LogPage, Mark, Place};
@@ -111,11 +113,13 @@ pub struct Admin {
     client: Client,
     /// The uid that a resource must have. See [`Self::only_uid`].
     only_uid: Option<u64>,
+    /// See [`Self::declaring`].
+    declaration: Option<Box<Declaration>>,
 }
 
 impl Admin {
     pub(crate) fn new(client: Client) -> Self {
-        Self { client, only_uid: None }
+        Self { client, only_uid: None, declaration: None }
     }
 
     /// Returns a handle whose updates, purges, deletions and selection jobs apply only to the resource with
@@ -139,7 +143,7 @@ impl Admin {
     /// ```
     #[must_use]
     pub fn only_uid(&self, uid: u64) -> Self {
-        Self { client: self.client.clone(), only_uid: Some(uid) }
+        Self { only_uid: Some(uid), ..self.clone() }
     }
 
     /// Returns the cluster's nodes, Raft groups and leaders, as seen by the responding node.

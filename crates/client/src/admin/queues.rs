@@ -330,6 +330,7 @@ impl ExtendedAdmin<'_> {
             name: name.to_owned(),
             settings: Some(settings.to_wire()),
             annotations: Some(annotations_to_wire(annotations)),
+            declaration: self.admin.declaration_to_wire(),
             ..relations
         };
         let queue = self

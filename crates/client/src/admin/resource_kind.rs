@@ -1,7 +1,7 @@
 //! The kind of resource that a name refers to. The name alone does not tell, because a queue's name may
 //! contain a slash too.
 
-use super::{Admin, BINDING, QUEUE, SUBSCRIPTION, TOPIC};
+use super::{Admin, BINDING, Declaration, QUEUE, SUBSCRIPTION, TOPIC};
 use crate::error::Error;
 
 /// The kind of a named resource in a namespace.
@@ -26,12 +26,22 @@ impl Admin {
     /// # Errors
     /// Returns [`Error::QueueNotFound`] if no resource has the name.
     pub async fn kind_of(&self, name: &str) -> Result<ResourceKind, Error> {
-        Ok(match self.lookup(name).await?.kind.as_str() {
+        Ok(self.declaration_of(name).await?.0)
+    }
+
+    /// Like [`Self::kind_of`], and also returns what the resource's creator has declared.
+    ///
+    /// # Errors
+    /// Returns [`Error::QueueNotFound`] if no resource has the name.
+    pub async fn declaration_of(&self, name: &str) -> Result<(ResourceKind, Declaration), Error> {
+        let found = self.lookup(name).await?;
+        let kind = match found.kind.as_str() {
             QUEUE => ResourceKind::Queue,
             TOPIC => ResourceKind::Topic,
             SUBSCRIPTION => ResourceKind::Subscription,
             BINDING => ResourceKind::Binding,
             _ => ResourceKind::Other,
-        })
+        };
+        Ok((kind, Declaration::from_wire(found.declaration)))
     }
 }

@@ -89,6 +89,7 @@ impl Admin {
             settings: Some(settings.to_wire()),
             pattern: settings.base.pattern,
             filter: settings.base.filter,
+            declaration: self.declaration_to_wire(),
             start: match start {
                 SubscriptionStart::Latest => None,
                 SubscriptionStart::At(place) => Some(place.into_wire()),

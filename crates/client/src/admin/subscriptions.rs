@@ -50,7 +50,7 @@ impl Subscription {
     pub(super) fn from_wire(subscription: v1::Subscription) -> Extended<Self> {
         let settings = subscription.settings.unwrap_or_default();
         let settings = SubscriptionSettings::from_wire(settings, subscription.pattern, subscription.filter);
-        settings.map(|settings| Self {
+        settings.with_declaration(subscription.declaration).map(|settings| Self {
             namespace: subscription.namespace,
             topic: subscription.topic,
             name: subscription.name,
@@ -212,6 +212,7 @@ impl ExtendedAdmin<'_> {
             start: start.map(Place::into_wire),
             annotations: Some(annotations_to_wire(annotations)),
             source: None,
+            declaration: self.admin.declaration_to_wire(),
         };
         let call =
             self.admin.client.shared.call(self.admin.to_any_node(Idempotency::Idempotent), |target, _| {

@@ -65,7 +65,8 @@ pub struct TopicInfo {
 
 impl Topic {
     fn from_wire(topic: v1::Topic) -> Extended<Self> {
-        TopicSettings::from_wire(topic.settings.unwrap_or_default()).map(|settings| Self {
+        let settings = TopicSettings::from_wire(topic.settings.unwrap_or_default());
+        settings.with_declaration(topic.declaration).map(|settings| Self {
             namespace: topic.namespace,
             name: topic.name,
             uid: topic.uid,
@@ -262,6 +263,7 @@ impl ExtendedAdmin<'_> {
             name: name.to_owned(),
             settings: Some(settings.to_wire()),
             colocate_with: beside.to_owned(),
+            declaration: self.admin.declaration_to_wire(),
             annotations: Some(annotations_to_wire(annotations)),
         };
         let call =

@@ -66,7 +66,9 @@ impl Queue {
             updated: system_time(if queue.updated_ms == 0 { queue.created_ms } else { queue.updated_ms }),
             annotations: annotations_from_wire(queue.annotations),
         });
-        described.with_policies(queue.policies.into_iter().map(AppliedPolicy::from_wire))
+        described
+            .with_declaration(queue.declaration)
+            .with_policies(queue.policies.into_iter().map(AppliedPolicy::from_wire))
     }
 }
 

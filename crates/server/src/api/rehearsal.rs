@@ -80,7 +80,7 @@ impl Rehearsal {
             colocate_with: asked.colocate_with,
             ..CreateQueue::default()
         };
-        self.put(create, asked.annotations)
+        self.put(create, asked.annotations, asked.declaration.as_ref())
     }
 
     /// Tries a topic.
@@ -92,7 +92,7 @@ impl Rehearsal {
             colocate_with: asked.colocate_with,
             ..CreateQueue::default()
         };
-        self.put(create, asked.annotations)
+        self.put(create, asked.annotations, asked.declaration.as_ref())
     }
 
     /// Tries a subscription whose topic is in this namespace.
@@ -107,7 +107,7 @@ impl Rehearsal {
             filter: asked.filter,
             ..CreateQueue::default()
         };
-        self.put(create, asked.annotations)
+        self.put(create, asked.annotations, asked.declaration.as_ref())
     }
 
     /// Tries a binding.
@@ -121,7 +121,7 @@ impl Rehearsal {
             filter: asked.filter,
             ..CreateQueue::default()
         };
-        self.put(create, asked.annotations)
+        self.put(create, asked.annotations, None)
     }
 
     /// Creates or resizes a queue or topic of a gateway. Only a violation of the quota is reported.
@@ -215,7 +215,12 @@ impl Rehearsal {
         row.source.is_some().then(|| format!("{queue:?} is a {}, which takes no sends", row.kind().noun()))
     }
 
-    fn put(&mut self, mut create: CreateQueue, annotations: Option<v1::Annotations>) -> Refusal {
+    fn put(
+        &mut self,
+        mut create: CreateQueue,
+        annotations: Option<v1::Annotations>,
+        declaration: Option<&v1::Declaration>,
+    ) -> Refusal {
         if let Some(why) = self.above_level(&create.settings) {
             return Some(why);
         }
@@ -229,7 +234,10 @@ impl Rehearsal {
         self.clear_if_missing(&mut create.settings.dead_letter);
         self.clear_if_missing(&mut create.colocate_with);
         if self.find(&create.name).is_none_or(|row| row.kind != create.kind) {
-            return self.run(&create_command(create, annotations));
+            return match create_command(create, annotations, declaration) {
+                Ok(command) => self.run(&command),
+                Err(invalid) => Some(invalid.message().to_owned()),
+            };
         }
         let CreateQueue { namespace, name, settings, pattern, filter, kind, .. } = create;
         let update =

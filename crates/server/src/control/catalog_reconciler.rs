@@ -276,6 +276,7 @@ pub(crate) fn put_of(entry: &QueueEntry) -> PutQueue {
         kind: entry.kind,
         source: entry.source.clone(),
         start: entry.start.clone(),
+        declared_traits: entry.declaration.as_ref().map(|declaration| declaration.trait_bits),
     }
 }
 

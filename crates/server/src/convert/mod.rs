@@ -17,10 +17,12 @@ use crate::status;
 use annotations::{annotations_to_proto, updated_ms};
 
 mod annotations;
+mod declarations;
 pub mod settings;
 pub mod topics;
 
 pub use annotations::{create_command, update_command};
+pub use declarations::declaration_to_proto;
 pub use settings::{settings_from_proto, settings_to_proto};
 
 /// Longest namespace or queue name, bytes.
@@ -125,6 +127,7 @@ pub fn id_bytes(id: Id128) -> Bytes {
 #[must_use]
 pub fn queue_to_proto(entry: &QueueEntry) -> v1::Queue {
     v1::Queue {
+        declaration: Some(declaration_to_proto(entry)),
         namespace: entry.namespace.clone(),
         name: entry.name.clone(),
         uid: entry.uid,

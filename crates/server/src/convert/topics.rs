@@ -81,6 +81,7 @@ pub fn full_name(topic: &str, name: &str) -> Result<String, Status> {
 #[must_use]
 pub fn topic_to_proto(entry: &QueueEntry) -> v1::Topic {
     v1::Topic {
+        declaration: Some(super::declaration_to_proto(entry)),
         namespace: entry.namespace.clone(),
         name: entry.name.clone(),
         uid: entry.uid,
@@ -125,6 +126,7 @@ pub fn subscription_to_proto(entry: &QueueEntry) -> v1::Subscription {
     let (topic, name) = entry.name.rsplit_once('/').unwrap_or_default();
     let source = entry.source.clone().unwrap_or_default();
     v1::Subscription {
+        declaration: Some(super::declaration_to_proto(entry)),
         namespace: entry.namespace.clone(),
         topic: topic.to_owned(),
         name: name.to_owned(),

@@ -14,6 +14,7 @@ use phalanx_state_machine::ids::{QueueUid, RaftGroupId, TimestampMs};
 use phalanx_state_machine::limits::GATEWAY_PREFIX;
 use phalanx_state_machine::limits::SOURCES_MAX;
 use phalanx_state_machine::machine::QueueActivity;
+use phalanx_state_machine::recogniser::redrive_leaves_deferred;
 
 use super::node_history::NodeHistory;
 use super::reading::Reading;
@@ -226,7 +227,7 @@ impl CopiedQueue {
 /// The number of parked messages that are known to be deferrals, not failures. The Service Bus gateway has
 /// never deferred a failed message.
 fn harmless_deferrals(queue: &QueueActivity<'_>, level: u32) -> u64 {
-    if queue.traits.redrive_leaves_deferred(level) {
+    if redrive_leaves_deferred(queue.traits, level) {
         queue.deferred_count
     } else if Feature::FailedParks.is_in(level) && !queue.numbers.name.starts_with(GATEWAY_PREFIX) {
         // Gateways also defer what has failed: below that feature level, and in their own queues.

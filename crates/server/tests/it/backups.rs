@@ -17,13 +17,13 @@ use crate::topics::{client, drain};
 /// Fits into a request of a test's cluster.
 const CHUNK_BYTES: usize = 64 * 1024;
 
-async fn back_up(client: &Client, options: BackupOptions) -> Vec<u8> {
+pub async fn back_up(client: &Client, options: BackupOptions) -> Vec<u8> {
     let chunks: Vec<_> =
         client.admin().create_backup_with(options).await.unwrap().try_collect().await.unwrap();
     chunks.concat()
 }
 
-async fn restore(client: &Client, backup: &[u8], options: BackupOptions) -> Restored {
+pub async fn restore(client: &Client, backup: &[u8], options: BackupOptions) -> Restored {
     let chunks: Vec<_> = backup.chunks(CHUNK_BYTES).map(|chunk| Ok(Bytes::copy_from_slice(chunk))).collect();
     client.admin().restore_backup_with(futures::stream::iter(chunks), options).await.unwrap()
 }

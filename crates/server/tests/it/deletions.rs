@@ -22,7 +22,7 @@ use crate::topics::{client, drain};
 const OLD_LEVEL: u32 = Feature::FinishedTransfers.level() - 1;
 
 /// Three nodes with two shards.
-async fn start_at(level: u32) -> (TestCluster, Client) {
+pub async fn start_at(level: u32) -> (TestCluster, Client) {
     let mut cluster = TestCluster::new(3);
     cluster.founding_level = level;
     cluster.start_all().await;

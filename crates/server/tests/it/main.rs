@@ -22,6 +22,7 @@ mod consumer_options;
 mod credit;
 mod damage;
 mod dead_letters;
+mod declarations;
 mod delays;
 mod deletions;
 mod dispatch;

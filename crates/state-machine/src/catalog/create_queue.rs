@@ -81,6 +81,7 @@ impl Catalog {
             topic: topic
                 .filter(|_| self.creates_standalone(command))
                 .map(|topic| Box::new(TopicName { namespace: topic.namespace, name: topic.name })),
+            declaration: command.declaration.clone().filter(|_| Feature::Declarations.is_in(self.level())),
             ..QueueEntry::default()
         };
         self.add_queue(entry)

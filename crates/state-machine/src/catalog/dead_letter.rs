@@ -4,13 +4,15 @@
 //! Cycles are allowed, such as a retry queue that returns messages after a while. The node that transfers the
 //! messages counts their hops.
 
+use phalanx_levels::Trait;
+
 use super::standalone::is_standalone_name;
 use super::{Catalog, QueueEntry, QueueState};
 use crate::command::{QueueKind, QueueSettings};
 use crate::ids::QueueUid;
 use crate::limits::DRAINING_PREFIX;
 use crate::parts::Part;
-use crate::recogniser::{OWN_DEAD_LETTER_SUFFIX, Trait};
+use crate::recogniser::OWN_DEAD_LETTER_SUFFIX;
 use crate::reply::Rejection;
 
 /// Namespace, name of the target, and the queue or subscription whose dead letters go to whatever has it.

@@ -178,6 +178,9 @@ pub struct QueueEntry {
     /// Whether it is deleted, and stays for messages that are on their way out.
     #[prost(enumeration = "Draining", tag = "290")]
     pub draining: i32,
+    /// What its creator has said that it is. Absent = it is [recognised](crate::recogniser).
+    #[prost(message, optional, tag = "300")]
+    pub declaration: Option<crate::command::Declaration>,
 }
 
 /// The migration of a queue to another shard. Stored.

@@ -71,6 +71,9 @@ pub struct CreateQueue {
     /// Standalone subscriptions only: the namespace of its topic. Empty = its own.
     #[prost(string, tag = "42")]
     pub topic_namespace: String,
+    /// What it is. Ignored below feature level 11, and if it exists. Absent = it is to be recognised.
+    #[prost(message, optional, tag = "300")]
+    pub declaration: Option<super::Declaration>,
 }
 
 /// See [`CommandKind::CreateAnnotated`].

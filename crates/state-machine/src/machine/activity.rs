@@ -1,9 +1,10 @@
 //! Read-only statistics of all queues of a shard, for monitoring and for load balancing.
 
+use phalanx_levels::Traits;
+
 use super::{Machine, QueueNumbers};
 use crate::command::QueueKind;
 use crate::ids::{QueueUid, TimestampMs};
-use crate::recogniser::Traits;
 
 /// The counters, limits and settings from which a queue's health is judged. All are cheap to look up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

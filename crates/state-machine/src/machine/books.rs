@@ -2,7 +2,7 @@
 //! (acknowledged, expired, purged and so on).
 
 use bytes::Bytes;
-use phalanx_levels::Feature;
+use phalanx_levels::{Feature, Trait};
 use prost::Message as _;
 
 use super::deleted_books::is_outdated;
@@ -10,7 +10,6 @@ use super::{Machine, mark_touched, queue_mut};
 use crate::books::QueueBooks;
 use crate::command::{PutQueue, TopicPosition, TopicPositionKind};
 use crate::ids::{QueueUid, TimestampMs};
-use crate::recogniser::Trait;
 use crate::rows;
 
 /// Which books [`Machine::books_page`] returns.

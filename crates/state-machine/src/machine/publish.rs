@@ -5,7 +5,7 @@
 //! from a position on. Otherwise it has a *match bit* for each message that waits for it.
 
 use phalanx_canary::Canary;
-use phalanx_levels::Feature;
+use phalanx_levels::{Feature, Trait};
 
 use super::binding_transfer::Cascade;
 use super::queues::kind_of;
@@ -14,7 +14,6 @@ use crate::command::{PutQueue, Send, Source, TopicPosition, TopicPositionKind};
 use crate::effects::Effects;
 use crate::ids::QueueUid;
 use crate::queue::{ApplyContext, Queue, Routes, parse_conditions};
-use crate::recogniser::Trait;
 use crate::reply::{Effect, Rejection, Reply};
 
 impl Machine {

@@ -6,7 +6,7 @@
 //! Invariant: between entries, open books have accepted = here + ended. The three are counted independently,
 //! so a mismatch reveals a bug.
 
-use phalanx_levels::Feature;
+use phalanx_levels::{Feature, Traits};
 
 use super::Queue;
 use super::collections::lazy::{Lazy, shared_default};
@@ -173,6 +173,7 @@ impl Queue {
             since_ms: row.since_ms,
             deleted_ms: self.draining_since_ms().unwrap_or(0),
             is_upper_bound: row.is_upper_bound,
+            declared_traits: self.definition.declared_traits().map(Traits::bits),
         };
         EndRow::of(&mut books.ends, EndReason::Acked).count = self.totals.acked - row.relabelled_acks;
         if is_topic {

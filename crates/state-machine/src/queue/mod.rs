@@ -20,12 +20,13 @@
 //! - A shorter deduplication window also applies to the ids that are already remembered, counted from the
 //!   change. A longer window applies only to new ids.
 
+use phalanx_levels::Traits;
+
 use crate::command::{PutQueue, QueueKind, QueueSettings};
 use crate::effects::Effects;
 use crate::ids::{QueueUid, Sequence, TimestampMs};
 use crate::limits;
 use crate::parts::Part;
-use crate::recogniser::Traits;
 use crate::reply::Reply;
 use crate::wall_clock::{ApplyTime, WallClock};
 

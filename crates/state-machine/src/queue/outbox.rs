@@ -11,7 +11,7 @@
 //!
 //! Invariant: a message in the outbox has one number and one target, and is in no group chain.
 
-use phalanx_levels::Feature;
+use phalanx_levels::{Feature, Trait};
 
 use super::store::messages::{OutboxEntry, PendingTransfer, SlotState};
 use super::{ApplyContext, Queue};
@@ -20,7 +20,6 @@ use crate::command::{MoveMessages, ParkUndeliverable, QueueKind, Redrive};
 use crate::ids::{QueueUid, Sequence};
 use crate::limits::{GATEWAY_PREFIX, REDRIVE_MESSAGES_MAX, SEND_MESSAGES_MAX};
 use crate::machine::{OutboxMessage, OutboxPage, TransferInfo, WantedRoom};
-use crate::recogniser::Trait;
 use crate::reply::{LeaveReason, ParkReason, Rejection, Reply};
 use crate::wall_clock::ApplyTime;
 

@@ -1,12 +1,15 @@
 //! Recognises the objects that gateways have created, by their names, settings and annotations (ADR 0095).
 //!
+//! From feature level 11 on, a new object has a [`Declaration`](crate::command::Declaration) instead, and
+//! nothing is concluded from its name or settings (ADR 0096).
+//!
 //! This is the only code of the state machine and the server that names a protocol. All other code reads the
-//! result: the [`Traits`] by which a queue behaves, the [`Origin`] of a catalog row, or the [`NameForm`] of a
+//! result: the traits by which a queue behaves, the [`Origin`] of a catalog row, or the [`NameForm`] of a
 //! name. Results are derived, so they are in no row and in no digest.
 //!
 //! The module is frozen. Released versions have stored these forms and act on them, so a change would make
-//! replicas of two versions diverge. A native object that happens to fit is recognised too. Only the wording
-//! of [`advice`] may change.
+//! replicas of two versions diverge. An older native object that happens to fit is recognised too. Only the
+//! wording of [`advice`] may change.
 
 pub mod advice;
 mod name_form;
@@ -19,8 +22,8 @@ mod traits;
 
 pub use name_form::{NameForm, NameMarks, is_plain, may_be_topic_string, stored_paths};
 pub(crate) use old_topic_records::OldTopicRecord;
-pub use origin::Origin;
+pub use origin::{Origin, is_of_older_gateway};
 pub(crate) use origin::{feed_name, is_binding_by_name};
 pub use rules::{log_topic_of_rule, may_be_topic_acl};
 pub use stored::{HASHED_SUBSCRIPTION_PREFIX, OWN_DEAD_LETTER_SUFFIX, TOPIC_TREE_NAME};
-pub use traits::{Trait, Traits};
+pub use traits::{redrive_leaves_deferred, traits_of};

@@ -8,6 +8,7 @@ mod catalog_commands;
 mod checkpoint;
 mod commands;
 mod copies;
+mod declarations;
 mod ends;
 mod forgetting;
 mod forwarding;
@@ -107,6 +108,7 @@ fn golden_files_are_all_checked_by_some_test() {
     known.extend(copies::NAMES.map(str::to_owned));
     known.extend(ends::NAMES.map(str::to_owned));
     known.extend(forgetting::NAMES.map(str::to_owned));
+    known.extend(declarations::NAMES.map(str::to_owned));
     known.extend(forwarding::NAMES.map(str::to_owned));
     known.extend(parts::NAMES.map(str::to_owned));
     known.extend(standalone::NAMES.map(str::to_owned));

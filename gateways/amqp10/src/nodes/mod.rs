@@ -16,6 +16,7 @@ use phalanx_gateway_amqp10_kit::subscriber::deciding_action;
 use phalanx_gateway_amqp10_kit::topics::TREE;
 
 use crate::address::{Address, NodeKind};
+use crate::declarations;
 use crate::{Error, Scope};
 pub(crate) use source::{Source, source};
 pub(crate) use target::{Target, relay_target, target};
@@ -150,7 +151,8 @@ async fn resolve(scope: &Scope, address: Address<'_>, action: AccessAction) -> R
     scope.require(AccessAction::Manage, name, "amqp10/create")?;
     // A transaction receives from one shard, and these clients cannot say where a queue belongs.
     scope.state.names.ensure_topic(&scope.namespace, TREE).await?;
-    match Box::pin(scope.own_client().admin().create_queue_beside(name, TREE, queue_settings())).await {
+    let admin = scope.own_client().admin().declaring(declarations::queue());
+    match Box::pin(admin.create_queue_beside(name, TREE, queue_settings())).await {
         Ok(_) | Err(ClientError::AlreadyExists { .. }) => Ok(Node::Queue(name.to_owned())),
         Err(error) => Err(error.into()),
     }

@@ -13,6 +13,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{queue_settings, random_id, require_while_attached};
 use crate::address::NodeKind;
+use crate::declarations;
 use crate::subscriptions::ORPHAN_LIFETIME;
 use crate::{Condition, Error, Scope};
 
@@ -43,7 +44,7 @@ impl TemporaryNode {
         let address = format!("{prefix}{}.{}", scope.connection.nodes.id, random_id());
         let queue = if is_topic { marker_of(&address) } else { address.clone() };
         let Owner { name: owner, lost } = Owner::of(scope).await?;
-        let admin = scope.own_client().admin();
+        let admin = scope.own_client().admin().declaring(declarations::temporary_queue());
         admin.create_owned_queue(&queue, &owner, queue_settings(), Annotations::new()).await?;
         let link = link.handle();
         tokio::spawn(async move {

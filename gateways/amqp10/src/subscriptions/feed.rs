@@ -22,6 +22,7 @@ use phalanx_levels::Feature;
 
 use super::stored::{Annotation, digest};
 use super::{Request, catalog};
+use crate::declarations;
 use crate::nodes::{allows, end_on_withdrawal, require_while_attached};
 use crate::{Error, Scope, State};
 
@@ -226,6 +227,7 @@ async fn create_or_update(
     }
     let source = TopicName::new("", entity);
     let start = SubscriptionStart::Latest;
+    let admin = admin.declaring(declarations::feed());
     let feed =
         admin.create_standalone_subscription(&name, &source, settings, start, Annotations::new()).await?;
     // A subscription that was deleted meanwhile could not take its feed along.

@@ -26,6 +26,7 @@ use phalanx_gateway_amqp10_kit::topics::TREE;
 use tokio_util::sync::DropGuard;
 
 use crate::address::has_capability;
+use crate::declarations;
 use crate::nodes::require;
 use crate::terminus::SourceQueue;
 use crate::{Condition, Error, Scope};
@@ -172,6 +173,7 @@ async fn establish(scope: &Scope, request: &Request) -> Result<StandaloneSubscri
     request.given_name.write(&mut annotations);
     Ok(client
         .admin()
+        .declaring(declarations::subscription())
         .create_standalone_subscription(name, &topic, settings.into(), start, annotations)
         .await?)
 }

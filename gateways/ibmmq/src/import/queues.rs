@@ -9,6 +9,7 @@ use phalanx_gateway_amqp10_kit::stored_names::{MQ_PRIORITY_ANNOTATION, MQ_TYPE_A
 use phalanx_gateway_amqp10_kit::topics::TREE;
 
 use super::{Change, Step, StepError, if_found, refuse};
+use crate::declarations;
 use crate::limits::BODY_BYTES_MAX;
 use crate::mqsc::{IfExists, Kind};
 use crate::{DELIVERIES_UNLIMITED, DESCRIPTION_ANNOTATION, Definitions};
@@ -93,7 +94,7 @@ impl Step<'_> {
         annotations: Annotations,
         version: Option<u64>,
     ) -> Result<Extended<Queue>, phalanx_client::Error> {
-        let admin = self.client.admin();
+        let admin = self.client.admin().declaring(declarations::queue());
         match version {
             // A transaction receives from one shard, and programs expect it to span the queue manager.
             None => admin.extended().create_queue(self.name, TREE, settings, annotations).await,

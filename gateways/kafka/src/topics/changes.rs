@@ -14,6 +14,7 @@ use phalanx_levels::Feature;
 use super::configs::TopicConfigs;
 use super::{KIND, KafkaTopic, TopicRow, Topics, partition_name, uuid_of};
 use crate::codec::{ErrorCode, Uuid};
+use crate::declarations;
 use crate::error::{Refusal, ok_if_missing};
 use crate::limits::CALLS_PER_REQUEST_MAX;
 
@@ -172,7 +173,7 @@ impl Topics {
     }
 
     async fn make_partition(&self, name: &str, index: i32, row: &TopicRow) -> Result<(), Error> {
-        let admin = self.own.admin();
+        let admin = self.own.admin().declaring(declarations::partition());
         let log = partition_name(name, index);
         let settings = row.configs.settings(row.level);
         let annotations = Annotations::from([(TOPIC_ID_ANNOTATION.to_owned(), row.id.to_string().into())]);

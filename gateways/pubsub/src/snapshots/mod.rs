@@ -12,6 +12,7 @@ use phalanx_client::{
 pub(crate) use seek::seek;
 use tonic::Status;
 
+use crate::declarations;
 use crate::errors::OrStatus as _;
 use crate::names::{self, SnapshotName, SubscriptionName, queue_of};
 use crate::resource::annotations::Annotated as _;
@@ -46,7 +47,7 @@ pub(crate) async fn create_snapshot(
     Subscription::new(&call.state, &source_name, &source)?.check_attached()?;
     let topic =
         source.topic.ok_or_else(|| Status::failed_precondition("The subscription's topic was deleted."))?;
-    let admin = client.admin();
+    let admin = client.admin().declaring(declarations::snapshot());
     let oldest_age = admin.queue_info(&source.subscription.queue).await.or_status()?.oldest_age;
     let settings =
         SubscriptionSettings { expires: Some(lifetime(oldest_age)?), ..SubscriptionSettings::default() };

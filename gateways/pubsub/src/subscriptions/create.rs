@@ -5,6 +5,7 @@ use tonic::{Code, Status};
 
 use super::check::{MUTABLE, complete};
 use super::{Subscription, check_access, forget, settings};
+use crate::declarations;
 use crate::errors::OrStatus as _;
 use crate::names::{self, SubscriptionName, TopicName};
 use crate::resource::annotations::{self, PUSH_ID};
@@ -70,7 +71,7 @@ async fn insert(
     settings::store(&resource, &mut annotations)?;
 
     let source = phalanx_client::TopicName::new(call.namespace(&topic.project)?, &topic.id);
-    let admin = client.admin();
+    let admin = client.admin().declaring(declarations::subscription());
     let creation = admin.create_standalone_subscription(
         &native,
         &source,

@@ -7,6 +7,7 @@ use phalanx_gateway::PART_MARK;
 use tonic::{Code, Status};
 
 use super::{Row, Topic, forget, read, retention, write};
+use crate::declarations;
 use crate::errors::OrStatus as _;
 use crate::names::{self, TopicName};
 use crate::resource::annotations::{self, Annotated as _, SCHEMA_UID};
@@ -38,7 +39,7 @@ pub(crate) async fn create_topic(call: &Call, request: api::Topic) -> Result<api
     let mut annotations = Annotations::new();
     annotations::make_unique(&mut annotations, &client);
     apply(call, request, &Mask::of(MUTABLE), &mut settings, &mut annotations).await?;
-    let admin = client.admin();
+    let admin = client.admin().declaring(declarations::topic());
     let created = admin.extended().create_topic(&name.id, "", settings.into(), annotations).await;
     forget(call, &name);
     if matches!(created, Err(Error::AlreadyExists { .. })) {

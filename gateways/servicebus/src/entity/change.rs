@@ -12,6 +12,7 @@ use super::{
     dead_letter, find, forget, name_to_manage, read,
 };
 use crate::address::EntityPath;
+use crate::declarations;
 use crate::{Condition, Error, Scope, rules};
 
 /// A random id. The engine treats an identical creation as a success; with this id, only a retry is
@@ -229,7 +230,11 @@ async fn insert(
     settings: EngineSettings,
     annotations: Annotations,
 ) -> Result<Entity, Error> {
-    let admin = scope.own_client().admin();
+    let admin = scope.own_client().admin().declaring(match settings {
+        EngineSettings::Queue(_) => declarations::queue(),
+        EngineSettings::Topic(_) => declarations::topic(),
+        EngineSettings::Subscription(_) => declarations::subscription(),
+    });
     let admin = admin.extended();
     let created = match settings {
         EngineSettings::Queue(settings) => {

@@ -16,6 +16,7 @@ use super::lookup::DELETING;
 use super::settings::MIB;
 use super::{Entity, EntityKind, Properties, Status, TargetRules, forget, resolve};
 use crate::address::{Address, EntityPath, SubQueue};
+use crate::declarations;
 use crate::{Condition, Error, Scope};
 
 /// The path of its entity, since `a/b` may be a queue or a subscription. Stored: see `tests/stored/`.
@@ -109,7 +110,7 @@ pub(super) async fn ensure(
     forward_to: Option<String>,
 ) -> Result<Extended<Queue>, Error> {
     let name = format!("{source}{DEAD_LETTER_SUFFIX}");
-    let admin = scope.own_client().admin();
+    let admin = scope.own_client().admin().declaring(declarations::dead_letter_queue());
     let mut settings = new_settings(properties, forward_to);
     TargetRules::of(scope, properties).write_for_dead_letters(&mut settings.extra);
     let annotations = Annotations::from([(SOURCE_ANNOTATION.to_owned(), path.to_string().into())]);

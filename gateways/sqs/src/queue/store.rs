@@ -3,6 +3,7 @@
 
 use phalanx_client::{Annotations, Client, Error, Extended, ExtraQueueSettings, QueueInfo, QueueSettings};
 
+use crate::declarations;
 use crate::wire::errors::ApiError;
 
 /// Attempts of a change while others change the same queue.
@@ -44,7 +45,7 @@ pub async fn create(
     parts: Option<u32>,
     annotations: Annotations,
 ) -> Result<(), Error> {
-    let admin = client.admin();
+    let admin = client.admin().declaring(declarations::queue());
     let mut settings = Extended::new(settings, as_in_sqs(ExtraQueueSettings::default(), name));
     settings.extra.parts = parts;
     settings.fair_by.take_if(|_| parts.is_some());

@@ -205,6 +205,18 @@ class Backoff(_message.Message):
     jitter_percent: int
     def __init__(self, delay_ms: _Optional[int] = ..., growth: _Optional[_Union[Growth, str]] = ..., delay_max_ms: _Optional[int] = ..., jitter_percent: _Optional[int] = ...) -> None: ...
 
+class Declaration(_message.Message):
+    __slots__ = ("gateway", "kind", "traits", "is_recognised")
+    GATEWAY_FIELD_NUMBER: _ClassVar[int]
+    KIND_FIELD_NUMBER: _ClassVar[int]
+    TRAITS_FIELD_NUMBER: _ClassVar[int]
+    IS_RECOGNISED_FIELD_NUMBER: _ClassVar[int]
+    gateway: str
+    kind: str
+    traits: _containers.RepeatedScalarFieldContainer[str]
+    is_recognised: bool
+    def __init__(self, gateway: _Optional[str] = ..., kind: _Optional[str] = ..., traits: _Optional[_Iterable[str]] = ..., is_recognised: bool = ...) -> None: ...
+
 class Annotations(_message.Message):
     __slots__ = ("entries",)
     class EntriesEntry(_message.Message):
@@ -219,7 +231,7 @@ class Annotations(_message.Message):
     def __init__(self, entries: _Optional[_Mapping[str, bytes]] = ...) -> None: ...
 
 class Queue(_message.Message):
-    __slots__ = ("namespace", "name", "uid", "shard", "version", "settings", "created_ms", "state", "policies", "annotations", "updated_ms", "owner", "colocated_with")
+    __slots__ = ("namespace", "name", "uid", "shard", "version", "settings", "created_ms", "state", "policies", "annotations", "updated_ms", "owner", "colocated_with", "declaration")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     UID_FIELD_NUMBER: _ClassVar[int]
@@ -233,6 +245,7 @@ class Queue(_message.Message):
     UPDATED_MS_FIELD_NUMBER: _ClassVar[int]
     OWNER_FIELD_NUMBER: _ClassVar[int]
     COLOCATED_WITH_FIELD_NUMBER: _ClassVar[int]
+    DECLARATION_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     name: str
     uid: int
@@ -246,7 +259,8 @@ class Queue(_message.Message):
     updated_ms: int
     owner: str
     colocated_with: int
-    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., uid: _Optional[int] = ..., shard: _Optional[int] = ..., version: _Optional[int] = ..., settings: _Optional[_Union[QueueSettings, _Mapping]] = ..., created_ms: _Optional[int] = ..., state: _Optional[str] = ..., policies: _Optional[_Iterable[_Union[AppliedPolicy, _Mapping]]] = ..., annotations: _Optional[_Union[Annotations, _Mapping]] = ..., updated_ms: _Optional[int] = ..., owner: _Optional[str] = ..., colocated_with: _Optional[int] = ...) -> None: ...
+    declaration: Declaration
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., uid: _Optional[int] = ..., shard: _Optional[int] = ..., version: _Optional[int] = ..., settings: _Optional[_Union[QueueSettings, _Mapping]] = ..., created_ms: _Optional[int] = ..., state: _Optional[str] = ..., policies: _Optional[_Iterable[_Union[AppliedPolicy, _Mapping]]] = ..., annotations: _Optional[_Union[Annotations, _Mapping]] = ..., updated_ms: _Optional[int] = ..., owner: _Optional[str] = ..., colocated_with: _Optional[int] = ..., declaration: _Optional[_Union[Declaration, _Mapping]] = ...) -> None: ...
 
 class AppliedPolicy(_message.Message):
     __slots__ = ("name", "precedence", "settings")
@@ -259,20 +273,22 @@ class AppliedPolicy(_message.Message):
     def __init__(self, name: _Optional[str] = ..., precedence: _Optional[int] = ..., settings: _Optional[_Union[QueueSettings, _Mapping]] = ...) -> None: ...
 
 class CreateQueueRequest(_message.Message):
-    __slots__ = ("namespace", "name", "settings", "colocate_with", "annotations", "owner")
+    __slots__ = ("namespace", "name", "settings", "colocate_with", "annotations", "owner", "declaration")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     SETTINGS_FIELD_NUMBER: _ClassVar[int]
     COLOCATE_WITH_FIELD_NUMBER: _ClassVar[int]
     ANNOTATIONS_FIELD_NUMBER: _ClassVar[int]
     OWNER_FIELD_NUMBER: _ClassVar[int]
+    DECLARATION_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     name: str
     settings: QueueSettings
     colocate_with: str
     annotations: Annotations
     owner: str
-    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., settings: _Optional[_Union[QueueSettings, _Mapping]] = ..., colocate_with: _Optional[str] = ..., annotations: _Optional[_Union[Annotations, _Mapping]] = ..., owner: _Optional[str] = ...) -> None: ...
+    declaration: Declaration
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., settings: _Optional[_Union[QueueSettings, _Mapping]] = ..., colocate_with: _Optional[str] = ..., annotations: _Optional[_Union[Annotations, _Mapping]] = ..., owner: _Optional[str] = ..., declaration: _Optional[_Union[Declaration, _Mapping]] = ...) -> None: ...
 
 class KnownSettings(_message.Message):
     __slots__ = ("level", "level_max")
@@ -323,18 +339,20 @@ class LookupRequest(_message.Message):
     def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ...) -> None: ...
 
 class LookupResponse(_message.Message):
-    __slots__ = ("uid", "version", "kind", "feature_level", "parts")
+    __slots__ = ("uid", "version", "kind", "feature_level", "parts", "declaration")
     UID_FIELD_NUMBER: _ClassVar[int]
     VERSION_FIELD_NUMBER: _ClassVar[int]
     KIND_FIELD_NUMBER: _ClassVar[int]
     FEATURE_LEVEL_FIELD_NUMBER: _ClassVar[int]
     PARTS_FIELD_NUMBER: _ClassVar[int]
+    DECLARATION_FIELD_NUMBER: _ClassVar[int]
     uid: int
     version: int
     kind: str
     feature_level: int
     parts: int
-    def __init__(self, uid: _Optional[int] = ..., version: _Optional[int] = ..., kind: _Optional[str] = ..., feature_level: _Optional[int] = ..., parts: _Optional[int] = ...) -> None: ...
+    declaration: Declaration
+    def __init__(self, uid: _Optional[int] = ..., version: _Optional[int] = ..., kind: _Optional[str] = ..., feature_level: _Optional[int] = ..., parts: _Optional[int] = ..., declaration: _Optional[_Union[Declaration, _Mapping]] = ...) -> None: ...
 
 class PurgeQueueRequest(_message.Message):
     __slots__ = ("namespace", "name", "uid", "keep_in_flight", "forget_deduplication_ids")
@@ -1005,7 +1023,7 @@ class LogMessage(_message.Message):
     def __init__(self, sequence: _Optional[int] = ..., enqueued_ms: _Optional[int] = ..., message: _Optional[_Union[_messages_pb2.Message, _Mapping]] = ...) -> None: ...
 
 class Topic(_message.Message):
-    __slots__ = ("namespace", "name", "uid", "shard", "version", "settings", "created_ms", "state", "annotations", "updated_ms", "colocated_with")
+    __slots__ = ("namespace", "name", "uid", "shard", "version", "settings", "created_ms", "state", "annotations", "updated_ms", "colocated_with", "declaration")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     UID_FIELD_NUMBER: _ClassVar[int]
@@ -1017,6 +1035,7 @@ class Topic(_message.Message):
     ANNOTATIONS_FIELD_NUMBER: _ClassVar[int]
     UPDATED_MS_FIELD_NUMBER: _ClassVar[int]
     COLOCATED_WITH_FIELD_NUMBER: _ClassVar[int]
+    DECLARATION_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     name: str
     uid: int
@@ -1028,21 +1047,24 @@ class Topic(_message.Message):
     annotations: Annotations
     updated_ms: int
     colocated_with: int
-    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., uid: _Optional[int] = ..., shard: _Optional[int] = ..., version: _Optional[int] = ..., settings: _Optional[_Union[TopicSettings, _Mapping]] = ..., created_ms: _Optional[int] = ..., state: _Optional[str] = ..., annotations: _Optional[_Union[Annotations, _Mapping]] = ..., updated_ms: _Optional[int] = ..., colocated_with: _Optional[int] = ...) -> None: ...
+    declaration: Declaration
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., uid: _Optional[int] = ..., shard: _Optional[int] = ..., version: _Optional[int] = ..., settings: _Optional[_Union[TopicSettings, _Mapping]] = ..., created_ms: _Optional[int] = ..., state: _Optional[str] = ..., annotations: _Optional[_Union[Annotations, _Mapping]] = ..., updated_ms: _Optional[int] = ..., colocated_with: _Optional[int] = ..., declaration: _Optional[_Union[Declaration, _Mapping]] = ...) -> None: ...
 
 class CreateTopicRequest(_message.Message):
-    __slots__ = ("namespace", "name", "settings", "colocate_with", "annotations")
+    __slots__ = ("namespace", "name", "settings", "colocate_with", "annotations", "declaration")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     SETTINGS_FIELD_NUMBER: _ClassVar[int]
     COLOCATE_WITH_FIELD_NUMBER: _ClassVar[int]
     ANNOTATIONS_FIELD_NUMBER: _ClassVar[int]
+    DECLARATION_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     name: str
     settings: TopicSettings
     colocate_with: str
     annotations: Annotations
-    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., settings: _Optional[_Union[TopicSettings, _Mapping]] = ..., colocate_with: _Optional[str] = ..., annotations: _Optional[_Union[Annotations, _Mapping]] = ...) -> None: ...
+    declaration: Declaration
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., settings: _Optional[_Union[TopicSettings, _Mapping]] = ..., colocate_with: _Optional[str] = ..., annotations: _Optional[_Union[Annotations, _Mapping]] = ..., declaration: _Optional[_Union[Declaration, _Mapping]] = ...) -> None: ...
 
 class UpdateTopicRequest(_message.Message):
     __slots__ = ("namespace", "name", "settings", "if_version", "uid", "annotations", "known")
@@ -1189,7 +1211,7 @@ class TopicName(_message.Message):
     def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ...) -> None: ...
 
 class Subscription(_message.Message):
-    __slots__ = ("namespace", "topic", "name", "queue", "uid", "shard", "version", "settings", "pattern", "filter", "created_ms", "state", "annotations", "updated_ms", "source", "topic_uid")
+    __slots__ = ("namespace", "topic", "name", "queue", "uid", "shard", "version", "settings", "pattern", "filter", "created_ms", "state", "annotations", "updated_ms", "source", "topic_uid", "declaration")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
@@ -1206,6 +1228,7 @@ class Subscription(_message.Message):
     UPDATED_MS_FIELD_NUMBER: _ClassVar[int]
     SOURCE_FIELD_NUMBER: _ClassVar[int]
     TOPIC_UID_FIELD_NUMBER: _ClassVar[int]
+    DECLARATION_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     topic: str
     name: str
@@ -1222,7 +1245,8 @@ class Subscription(_message.Message):
     updated_ms: int
     source: TopicName
     topic_uid: int
-    def __init__(self, namespace: _Optional[str] = ..., topic: _Optional[str] = ..., name: _Optional[str] = ..., queue: _Optional[str] = ..., uid: _Optional[int] = ..., shard: _Optional[int] = ..., version: _Optional[int] = ..., settings: _Optional[_Union[SubscriptionSettings, _Mapping]] = ..., pattern: _Optional[str] = ..., filter: _Optional[str] = ..., created_ms: _Optional[int] = ..., state: _Optional[str] = ..., annotations: _Optional[_Union[Annotations, _Mapping]] = ..., updated_ms: _Optional[int] = ..., source: _Optional[_Union[TopicName, _Mapping]] = ..., topic_uid: _Optional[int] = ...) -> None: ...
+    declaration: Declaration
+    def __init__(self, namespace: _Optional[str] = ..., topic: _Optional[str] = ..., name: _Optional[str] = ..., queue: _Optional[str] = ..., uid: _Optional[int] = ..., shard: _Optional[int] = ..., version: _Optional[int] = ..., settings: _Optional[_Union[SubscriptionSettings, _Mapping]] = ..., pattern: _Optional[str] = ..., filter: _Optional[str] = ..., created_ms: _Optional[int] = ..., state: _Optional[str] = ..., annotations: _Optional[_Union[Annotations, _Mapping]] = ..., updated_ms: _Optional[int] = ..., source: _Optional[_Union[TopicName, _Mapping]] = ..., topic_uid: _Optional[int] = ..., declaration: _Optional[_Union[Declaration, _Mapping]] = ...) -> None: ...
 
 class GetSubscriptionRequest(_message.Message):
     __slots__ = ("namespace", "topic", "name")
@@ -1235,7 +1259,7 @@ class GetSubscriptionRequest(_message.Message):
     def __init__(self, namespace: _Optional[str] = ..., topic: _Optional[str] = ..., name: _Optional[str] = ...) -> None: ...
 
 class CreateSubscriptionRequest(_message.Message):
-    __slots__ = ("namespace", "topic", "name", "settings", "pattern", "filter", "start", "annotations", "source")
+    __slots__ = ("namespace", "topic", "name", "settings", "pattern", "filter", "start", "annotations", "source", "declaration")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
@@ -1245,6 +1269,7 @@ class CreateSubscriptionRequest(_message.Message):
     START_FIELD_NUMBER: _ClassVar[int]
     ANNOTATIONS_FIELD_NUMBER: _ClassVar[int]
     SOURCE_FIELD_NUMBER: _ClassVar[int]
+    DECLARATION_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     topic: str
     name: str
@@ -1254,7 +1279,8 @@ class CreateSubscriptionRequest(_message.Message):
     start: Place
     annotations: Annotations
     source: TopicName
-    def __init__(self, namespace: _Optional[str] = ..., topic: _Optional[str] = ..., name: _Optional[str] = ..., settings: _Optional[_Union[SubscriptionSettings, _Mapping]] = ..., pattern: _Optional[str] = ..., filter: _Optional[str] = ..., start: _Optional[_Union[Place, _Mapping]] = ..., annotations: _Optional[_Union[Annotations, _Mapping]] = ..., source: _Optional[_Union[TopicName, _Mapping]] = ...) -> None: ...
+    declaration: Declaration
+    def __init__(self, namespace: _Optional[str] = ..., topic: _Optional[str] = ..., name: _Optional[str] = ..., settings: _Optional[_Union[SubscriptionSettings, _Mapping]] = ..., pattern: _Optional[str] = ..., filter: _Optional[str] = ..., start: _Optional[_Union[Place, _Mapping]] = ..., annotations: _Optional[_Union[Annotations, _Mapping]] = ..., source: _Optional[_Union[TopicName, _Mapping]] = ..., declaration: _Optional[_Union[Declaration, _Mapping]] = ...) -> None: ...
 
 class UpdateSubscriptionRequest(_message.Message):
     __slots__ = ("namespace", "topic", "name", "settings", "pattern", "filter", "if_version", "uid", "annotations", "known")

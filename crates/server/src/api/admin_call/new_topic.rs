@@ -8,6 +8,7 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use phalanx_levels::Trait;
 use phalanx_state_machine::catalog::QueueEntry;
 use phalanx_state_machine::command::{CommandKind, QueueKind};
 use phalanx_state_machine::recogniser::{TOPIC_TREE_NAME, may_be_topic_string};
@@ -34,7 +35,7 @@ pub(super) fn subscribed_by(command: &CommandKind) -> Option<(String, String)> {
 /// subscription.
 pub(super) async fn wait_if_retaining(replica: &Replica, row: &QueueEntry) {
     let retains = row.settings.retain_ms > 0 || row.settings.retain_bytes > 0 || row.settings.compact;
-    if row.kind() == QueueKind::Topic && retains && !row.origin().may_come_in_bulk {
+    if row.kind() == QueueKind::Topic && retains && !row.traits().has(Trait::ComesInBulk) {
         wait_for_publishers(replica, &row.namespace, &row.name).await;
     }
 }

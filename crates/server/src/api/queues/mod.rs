@@ -55,7 +55,11 @@ impl Queues for AdminApi {
             owner: call.request.owner.clone(),
             ..CreateQueue::default()
         };
-        let create = convert::create_command(create, call.request.annotations.clone());
+        let create = convert::create_command(
+            create,
+            call.request.annotations.clone(),
+            call.request.declaration.as_ref(),
+        )?;
         call.change_catalog(create, convert::queue_to_proto).await
     }
 
@@ -239,6 +243,7 @@ impl Queues for AdminApi {
                     kind,
                     feature_level: catalog.level(),
                     parts: if entry.is_partitioned() { entry.settings.parts } else { 0 },
+                    declaration: Some(convert::declaration_to_proto(entry)),
                 })
             });
             found.ok_or_else(|| status::queue_not_found(namespace, name))

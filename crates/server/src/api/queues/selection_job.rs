@@ -14,6 +14,7 @@ use phalanx_state_machine::catalog::QueueEntry;
 use phalanx_state_machine::command::{CommandKind, DeleteMessages, MoveMessages, QueueKind, Redrive};
 use phalanx_state_machine::ids::{QueueUid, Sequence};
 use phalanx_state_machine::machine::PeekedMessage;
+use phalanx_state_machine::recogniser::redrive_leaves_deferred;
 use phalanx_state_machine::reply::{ParkReason, Reply};
 use tonic::{Code, Status};
 
@@ -114,7 +115,7 @@ impl AdminCall<'_, v1::SiftRequest> {
         self.request.action() == v1::SiftAction::Redrive
             && seen.park_reason == ParkReason::Deferred
             && self.request.selection.as_ref().is_none_or(|which| which.sequences.is_empty())
-            && entry.traits().redrive_leaves_deferred(replica.group.read(|machine| machine.level()))
+            && redrive_leaves_deferred(entry.traits(), replica.group.read(|machine| machine.level()))
     }
 
     /// Whether a move from a subscription takes only parked messages. It takes others only if it sends them

@@ -47,7 +47,7 @@ impl Bindings for AdminApi {
             target: asked.target.clone(),
             ..CreateQueue::default()
         };
-        let create = convert::create_command(create, asked.annotations.clone());
+        let create = convert::create_command(create, asked.annotations.clone(), None)?;
         let answer = call.change_catalog(create, binding_to_proto).await;
         answer.map_err(|error| as_missing_topic(error, &call.namespace, &asked.topic))
     }

@@ -45,7 +45,11 @@ impl Topics for AdminApi {
             ..CreateQueue::default()
         };
         call.admit_settings(&create.settings)?;
-        let create = convert::create_command(create, call.request.annotations.clone());
+        let create = convert::create_command(
+            create,
+            call.request.annotations.clone(),
+            call.request.declaration.as_ref(),
+        )?;
         call.change_catalog(create, topics::topic_to_proto).await
     }
 
@@ -139,7 +143,7 @@ impl Topics for AdminApi {
             start,
             ..CreateQueue::default()
         };
-        let create = convert::create_command(create, asked.annotations.clone());
+        let create = convert::create_command(create, asked.annotations.clone(), asked.declaration.as_ref())?;
         let answer = call.change_catalog(create, topics::subscription_to_proto).await;
         let namespace = if source.namespace.is_empty() { &call.namespace } else { &source.namespace };
         answer.map_err(|error| as_missing_topic(error, namespace, &source.name))

@@ -4,7 +4,7 @@
 //! Each path also records the result for retried settles. When a message leaves its ordering group, the acks
 //! that waited for it take effect: see `ordered_acks`.
 
-use phalanx_levels::Feature;
+use phalanx_levels::{Feature, Trait};
 
 use crate::books::EndReason;
 use crate::ids::{TimestampMs, Token};
@@ -12,7 +12,6 @@ use crate::limits::YIELD_MAX_MS;
 use crate::queue::store::consumers::ConsumerPhase;
 use crate::queue::store::messages::{LaterLease, Lease, LeaseEnd, LeaseRun, PendingTransfer};
 use crate::queue::{ApplyContext, Queue};
-use crate::recogniser::Trait;
 use crate::reply::{Effect, LeaveReason, ParkReason, ReturnReason, SettleResult};
 
 impl Queue {

@@ -2,6 +2,7 @@
 //! own.
 
 use bytes::Bytes;
+use phalanx_levels::Traits;
 
 use crate::machine::Changes;
 use crate::queue::Queue;
@@ -64,6 +65,7 @@ impl Queue {
             name: name.to_owned(),
             version: self.version(),
             settings: self.definition.requested_settings().clone(),
+            declared_traits: self.definition.declared_traits().map(Traits::bits),
             next_sequence: self.messages.next_sequence(),
             next_token: self.messages.leases().next_token(),
             start_sequence: self.messages.start_sequence(),

@@ -130,6 +130,10 @@ impl Queue {
             ^ words_if_used(70, &[u64::from(self.consumers.slow_start())])
             ^ words_if_used(290, &[u64::from(self.is_draining()), self.inboxes.epoch()])
             ^ words_if_used(155, &[self.priority_turn])
+            ^ self
+                .definition
+                .declared_traits()
+                .map_or(0, |traits| digest::words(300, &[traits.bits().into()]))
             ^ settings.hash_of_newer()
     }
 }

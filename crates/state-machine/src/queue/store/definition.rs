@@ -1,8 +1,10 @@
-//! The definition of a queue: its uid, name and settings, and the traits that follow from them.
+//! The definition of a queue: its uid, name and settings, and its traits.
+
+use phalanx_levels::Traits;
 
 use crate::command::{PutQueue, QueueKind, QueueSettings};
 use crate::ids::QueueUid;
-use crate::recogniser::Traits;
+use crate::recogniser::traits_of;
 
 /// A queue's identity and settings. They change only together, with a newer version. Invariant: `settings`
 /// are the requested ones with all defaults filled in.
@@ -14,8 +16,9 @@ pub(in crate::queue) struct Definition {
     row_uid: QueueUid,
     /// Namespace and name in one allocation, which keeps a queue in its size class of the allocator.
     full_name: Box<str>,
-    /// It shares one word with `traits`, for the same reason.
-    namespace_bytes: u32,
+    /// It shares one word with the next two fields, for the same reason. The catalog keeps it below 256.
+    namespace_bytes: u16,
+    declared_traits: Option<Traits>,
     traits: Traits,
     version: u64,
     /// The settings as requested; `None` if they equal `settings`, which is usual because the catalog fills
@@ -30,19 +33,24 @@ fn resolve(requested: QueueSettings) -> (Option<Box<QueueSettings>>, QueueSettin
     ((requested != settings).then(|| Box::new(requested)), settings)
 }
 
-fn full_name(put: &PutQueue) -> Box<str> {
-    [put.namespace.as_str(), put.name.as_str()].concat().into()
+/// Namespace and name in one string, and the length of the namespace.
+fn full_name(put: &PutQueue) -> (Box<str>, u16) {
+    let full_name = [put.namespace.as_str(), put.name.as_str()].concat().into();
+    (full_name, u16::try_from(put.namespace.len()).unwrap_or(0))
 }
 
 impl Definition {
     pub(in crate::queue) fn new(put: &PutQueue, kind: QueueKind, row_uid: QueueUid) -> Self {
         let (requested_settings, settings) = resolve(put.settings.clone());
+        let (full_name, namespace_bytes) = full_name(put);
+        let declared_traits = put.declared_traits.map(Traits::from_bits);
         Self {
             uid: put.uid,
             row_uid,
-            full_name: full_name(put),
-            namespace_bytes: put.namespace.len() as u32,
-            traits: Traits::of(kind, &put.name, &settings),
+            full_name,
+            namespace_bytes,
+            declared_traits,
+            traits: traits_of(declared_traits, kind, &put.name, &settings),
             version: put.version,
             requested_settings,
             settings,
@@ -57,9 +65,8 @@ impl Definition {
         self.version = put.version;
         (self.requested_settings, self.settings) =
             resolve(put.settings.clone().with_fixed_of(&self.settings));
-        self.full_name = full_name(put);
-        self.namespace_bytes = put.namespace.len() as u32;
-        self.traits = Traits::of(kind, &put.name, &self.settings);
+        (self.full_name, self.namespace_bytes) = full_name(put);
+        self.traits = traits_of(self.declared_traits, kind, &put.name, &self.settings);
         true
     }
 
@@ -84,7 +91,7 @@ impl Definition {
 
     /// Namespace and name, for people and for the catalog.
     pub(in crate::queue) fn full_name(&self) -> (&str, &str) {
-        self.full_name.split_at(self.namespace_bytes as usize)
+        self.full_name.split_at(self.namespace_bytes.into())
     }
 
     pub(in crate::queue) fn version(&self) -> u64 {
@@ -101,6 +108,10 @@ impl Definition {
 
     pub(in crate::queue) fn traits(&self) -> Traits {
         self.traits
+    }
+
+    pub(in crate::queue) fn declared_traits(&self) -> Option<Traits> {
+        self.declared_traits
     }
 }
 

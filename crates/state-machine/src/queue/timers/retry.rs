@@ -16,6 +16,7 @@ use crate::ids::{QueueUid, Sequence, TimestampMs, Token};
 use crate::limits::{DELIVERIES_DEFAULT, LEASE_MAX_MS, REDRIVE_MESSAGES_MAX};
 use crate::queue::store::messages::Slot;
 use crate::queue::{ApplyContext, Queue};
+use crate::recogniser::redrive_leaves_deferred;
 use crate::reply::{LeaveReason, Rejection, Reply, ReturnReason};
 
 /// Steps of jitter.
@@ -91,7 +92,7 @@ impl Queue {
             let text = format!("{} sequences, at most {REDRIVE_MESSAGES_MAX}", redrive.sequences.len());
             return Reply::Rejected(Rejection::Invalid(text));
         }
-        let leaves_deferred = self.traits().redrive_leaves_deferred(context.level);
+        let leaves_deferred = redrive_leaves_deferred(self.traits(), context.level);
         let chosen: Vec<Sequence> = if redrive.sequences.is_empty() && leaves_deferred {
             self.messages.parked().failures().iter().copied().take(REDRIVE_MESSAGES_MAX).collect()
         } else if redrive.sequences.is_empty() {

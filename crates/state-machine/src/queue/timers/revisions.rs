@@ -3,7 +3,7 @@
 //! One entry must not visit millions of messages, so a revision has a cursor, and each sweep continues it. No
 //! timer of the queue fires meanwhile, because the revision may be about to move that timer.
 
-use phalanx_levels::Feature;
+use phalanx_levels::{Feature, Trait};
 use prost::Message as _;
 
 use super::delay::shift_expiry;
@@ -16,7 +16,6 @@ use crate::limits::{DUE_PER_ENTRY_MAX, REVISIONS_MAX};
 use crate::queue::Queue;
 use crate::queue::collections::lazy::{Lazy, shared_default};
 use crate::queue::store::messages::{Slot, SlotState};
-use crate::recogniser::Trait;
 use crate::recogniser::outdated::fixes_open_expiries;
 use crate::rows::RevisionRow;
 

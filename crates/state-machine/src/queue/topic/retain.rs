@@ -5,7 +5,7 @@
 //! subscription needs them, and only they count towards the topic's length and bytes. The tail has its own
 //! bounds, and makes a topic reject a publish only if those are the highest possible.
 
-use phalanx_levels::Feature;
+use phalanx_levels::{Feature, Trait};
 
 use super::Topic;
 use crate::ids::{Sequence, TimestampMs};
@@ -14,7 +14,6 @@ use crate::limits::{
 };
 use crate::queue::Queue;
 use crate::queue::store::messages::Slot;
-use crate::recogniser::Trait;
 use crate::reply::Rejection;
 
 /// The end of the log that is kept.

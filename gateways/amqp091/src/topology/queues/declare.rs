@@ -11,6 +11,7 @@ use tokio::time::Instant;
 use super::declared::DETACHED_WAIT;
 use super::{DeclaredQueue, Lookup, QueueStatus, Queues, is_client_queue, within_quota};
 use crate::codec::FieldTable;
+use crate::declarations;
 use crate::error::{ReplyCode, ReplyError};
 use crate::topology::arguments;
 use crate::topology::dead_letters::store_grants;
@@ -188,7 +189,7 @@ impl Queues<'_> {
     /// `None`: the name is taken by now, or not free yet.
     async fn create_queue(self, name: &str, mut declared: DeclaredQueue) -> Result<Option<QueueStatus>> {
         let host = &self.session.host;
-        let admin = host.client.admin();
+        let admin = host.client.admin().declaring(declarations::queue());
         let admin = admin.extended();
         self.check_creation(name, &declared)?;
         declared.set_at_level = host.length_limits.mark_for(&declared.arguments);

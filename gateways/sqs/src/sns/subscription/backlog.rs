@@ -14,6 +14,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::store::{CALLS_MAX, RELAY_RESUME, Store, backlog_settings, key};
 use super::{Protocol, Subscription};
 use crate::call::Call;
+use crate::declarations;
 use crate::sns::AttributeTexts;
 use crate::wire::errors::{ApiError, SERVICE_UNAVAILABLE};
 
@@ -82,7 +83,7 @@ impl Store {
         // A filter would apply to the copied messages.
         let (settings, annotations) = backlog_settings(&ended, "");
         let (_, name) = ended.backlog_parts();
-        let admin = self.0.admin();
+        let admin = self.0.admin().declaring(declarations::last_backlog());
         match admin.create_standalone_subscription(&name, &topic, settings.into(), start, annotations).await {
             Ok(_) | Err(Error::AlreadyExists { .. }) => Ok(Some(ended)),
             Err(error) if error.is_queue_missing() => Ok(None),

@@ -12,6 +12,7 @@ use tokio::time::sleep;
 
 use super::{Protocol, Subscription};
 use crate::call::Call;
+use crate::declarations;
 use crate::sns::TopicAddress;
 
 pub(in crate::sns) const RECORD_KIND: &str = "~gateway.secret.sns.subscription";
@@ -109,7 +110,8 @@ impl Store {
     /// [`Self::update_filter`] must follow.
     pub(super) async fn create(&self, new: &Subscription) -> Result<(), Error> {
         let (settings, annotations) = backlog_settings(new, NO_MESSAGES);
-        self.0.admin().create_subscription_with(&new.topic, &new.name, settings, None, annotations).await?;
+        let admin = self.0.admin().declaring(declarations::backlog());
+        admin.create_subscription_with(&new.topic, &new.name, settings, None, annotations).await?;
         let outcome = self.put(new, Some(new.version)).await;
         if outcome.as_ref().is_err_and(|error| !error.is_outcome_unknown()) {
             self.delete_backlog(new).await?;

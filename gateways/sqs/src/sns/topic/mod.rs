@@ -23,6 +23,7 @@ use super::{
 use crate::actions::tags;
 use crate::call::{Answer, Call};
 use crate::config::is_region;
+use crate::declarations;
 use crate::queue::name;
 use crate::region::naming::{plain, region_in};
 use crate::region::{self, RegionalName, Service};
@@ -112,7 +113,7 @@ fn check_qualified_length(topic_name: &str) -> Result<(), ApiError> {
 }
 
 async fn find_or_create(topic: &TopicAddress, annotations: &Annotations) -> Result<Topic, Error> {
-    let admin = topic.client.admin();
+    let admin = topic.client.admin().declaring(declarations::topic());
     match admin.topic_info(&topic.name).await {
         Err(error) if error.is_queue_missing() => {}
         found => return Ok(found?.topic),
