@@ -43,6 +43,7 @@ fn put_of(entry: &QueueEntry) -> PutQueue {
         source,
         start,
         first_token: limits::first_token(uid),
+        declared_traits: None,
     }
 }
 

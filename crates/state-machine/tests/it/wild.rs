@@ -354,6 +354,7 @@ fn any_but_restores(rng: &mut Rng) -> CommandKind {
             kind: rng.below(5) as i32,
             source: rng.chance(30).then(|| source(rng)),
             start: rng.chance(30).then(|| place(rng)),
+            declared_traits: rng.chance(50).then(|| rng.below(1 << 17) as u32),
         }),
         3 => CommandKind::DropQueue(DropQueue { uid: uid(rng), inboxes_digest: rng.chance(30).then_some(0) }),
         4 => purge(rng),
@@ -726,6 +727,11 @@ fn create_queue(rng: &mut Rng) -> CreateQueue {
         topic_namespace: String::new(),
         owner: if rng.chance(80) { String::new() } else { text(rng) },
         colocate_with: if rng.chance(70) { String::new() } else { text(rng) },
+        declaration: rng.chance(50).then(|| phalanx_state_machine::command::Declaration {
+            gateway: text(rng),
+            kind: text(rng),
+            trait_bits: rng.below(1 << 17) as u32,
+        }),
     }
 }
 

@@ -200,8 +200,18 @@ impl Cluster {
             } else {
                 let QueueEntry { version, namespace, name, settings, kind, source, start, .. } = row;
                 let first_token = first_token(uid);
-                let put =
-                    PutQueue { uid, version, namespace, name, settings, first_token, kind, source, start };
+                let put = PutQueue {
+                    uid,
+                    version,
+                    namespace,
+                    name,
+                    settings,
+                    first_token,
+                    kind,
+                    source,
+                    start,
+                    declared_traits: None,
+                };
                 (CommandKind::PutQueue(put), catalog::confirm(uid, version))
             };
             assert_eq!(self.shard_of(uid).one(command), Reply::Done);

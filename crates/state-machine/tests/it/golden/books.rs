@@ -32,6 +32,7 @@ fn golden_books() {
     };
     check("row-queue-books", &QueueRow { books: Some(books), ..QueueRow::default() });
     let deleted = QueueBooks {
+        declared_traits: None,
         uid: 6,
         namespace: "default".into(),
         name: "orders".into(),

@@ -93,6 +93,7 @@ fn put(uid: u64, version: u64, source: Option<(&str, &str)>) -> CommandKind {
         kind,
         source,
         start,
+        declared_traits: None,
     })
 }
 
