@@ -12,8 +12,6 @@
 #![deny(missing_docs)]
 
 mod frame;
-#[doc(hidden)]
-pub mod fuzzing;
 mod reader;
 mod writer;
 

@@ -169,27 +169,56 @@ impl Reader {
     }
 }
 
-/// All frames of a backup that is in memory.
-///
-/// # Errors
-/// See [`Error`].
-pub(crate) fn read(data: &[u8]) -> Result<Vec<Frame>, Error> {
-    let mut reader = Reader::default();
-    reader.put(data);
-    let mut frames = Vec::new();
-    while let Some(frame) = reader.next_frame()? {
-        frames.push(frame);
-    }
-    reader.finish().map(|()| frames)
-}
-
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use bytes::Bytes;
+
     use super::*;
-    use crate::fuzzing::sample;
+    use crate::{Begin, Group, Row, Writer};
 
     const GOLDEN: &[u8] = include_bytes!("../tests/golden/backup-1.phx");
+
+    /// All frames of a backup that is in memory.
+    fn read(data: &[u8]) -> Result<Vec<Frame>, Error> {
+        let mut reader = Reader::default();
+        reader.put(data);
+        let mut frames = Vec::new();
+        while let Some(frame) = reader.next_frame()? {
+            frames.push(frame);
+        }
+        reader.finish().map(|()| frames)
+    }
+
+    /// A small backup.
+    fn sample() -> Vec<u8> {
+        let mut writer = Writer::default();
+        let row = |key: &'static str, value: &'static str| Row {
+            key: Bytes::from_static(key.as_bytes()),
+            value: Bytes::from_static(value.as_bytes()),
+        };
+        let group = |group| {
+            let term = 3;
+            let index = 41;
+            let machine_time_ms = 1_700_000_000_001;
+            let digest = 7;
+            Frame::Group(Group { group, term, index, machine_time_ms, digest })
+        };
+        let cluster = Bytes::from_static(&[5; 16]);
+        let begin = Begin { cluster, version: "0.1.0".to_owned(), begun_ms: 1_700_000_000_002, uid_max: 104 };
+        let parts = [
+            writer.frame(Frame::Begin(begin)),
+            writer.frame(group(1)),
+            writer.rows(vec![row("a", "one"), row("b", "two")]),
+            writer.rows(vec![row("c", "")]),
+            writer.group_end(true),
+            writer.frame(group(0)),
+            writer.rows(vec![row("d", "four")]),
+            writer.group_end(false),
+            writer.end(),
+        ];
+        parts.concat()
+    }
 
     #[test]
     fn a_backup_of_the_first_version_is_read_and_written_as_ever() {

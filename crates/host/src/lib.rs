@@ -13,7 +13,9 @@ pub mod dev;
 mod directory;
 mod error;
 mod features;
+#[cfg(debug_assertions)]
 #[doc(hidden)]
+#[path = "../../../testing/decoders/inside/host.rs"]
 pub mod fuzzing;
 pub mod kubernetes;
 mod logging;

@@ -78,13 +78,6 @@ impl Table {
         Self { title: title.into(), rows: Vec::new(), omitted: 0 }
     }
 
-    /// Sets [`Self::omitted`].
-    #[must_use]
-    pub fn with_omitted(mut self, omitted: u64) -> Self {
-        self.omitted = omitted;
-        self
-    }
-
     /// Adds a row, or counts it as omitted if there are [`TABLE_ROWS_MAX`].
     pub fn push(&mut self, row: Vec<Field>) {
         if self.rows.len() < TABLE_ROWS_MAX {

@@ -82,13 +82,6 @@ impl Query {
         self
     }
 
-    /// Sets [`Self::after`].
-    #[must_use]
-    pub fn with_after(mut self, after: impl Into<String>) -> Self {
-        self.after = Some(after.into());
-        self
-    }
-
     /// Sets [`Self::limit`].
     #[must_use]
     pub fn with_limit(mut self, limit: usize) -> Self {

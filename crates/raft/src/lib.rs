@@ -17,7 +17,9 @@ mod digest_history;
 mod election;
 mod error;
 mod failover;
+#[cfg(debug_assertions)]
 #[doc(hidden)]
+#[path = "../../../testing/decoders/inside/raft.rs"]
 pub mod fuzzing;
 mod group;
 mod groups;

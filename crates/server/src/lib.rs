@@ -17,7 +17,9 @@ pub mod backup;
 pub mod admin_http;
 pub mod auth;
 pub mod control;
+#[cfg(debug_assertions)]
 #[doc(hidden)]
+#[path = "../../../testing/decoders/inside/server.rs"]
 pub mod fuzzing;
 pub mod health;
 pub mod identity;

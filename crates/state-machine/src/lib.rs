@@ -22,8 +22,6 @@ pub mod catalog;
 pub mod command;
 pub mod digest;
 mod effects;
-#[doc(hidden)]
-pub mod fuzzing;
 pub mod ids;
 pub mod invariants;
 pub mod limits;

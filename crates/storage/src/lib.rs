@@ -9,7 +9,9 @@ pub mod disk;
 mod error;
 pub mod fail_point;
 mod format;
+#[cfg(debug_assertions)]
 #[doc(hidden)]
+#[path = "../../../testing/decoders/inside/storage.rs"]
 pub mod fuzzing;
 mod keyspace;
 pub mod wal;

@@ -25,7 +25,9 @@ mod connection;
 mod declarations;
 mod error;
 mod events;
+#[cfg(debug_assertions)]
 #[doc(hidden)]
+#[path = "../../../testing/decoders/inside/amqp091.rs"]
 pub mod fuzzing;
 mod gateway;
 mod inspect;

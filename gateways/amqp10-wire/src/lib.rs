@@ -18,9 +18,6 @@ mod connection;
 
 pub mod limits;
 
-#[doc(hidden)]
-pub mod fuzzing;
-
 pub use connection::{Connection, Delivery, Event, LinkId, SendError, Settings};
 pub use messaging::delivery_state::DeliveryState;
 pub use messaging::message::{Body, Header, Message, Properties};

@@ -31,7 +31,9 @@ mod coordinator;
 mod declarations;
 mod error;
 mod fetch_sessions;
+#[cfg(debug_assertions)]
 #[doc(hidden)]
+#[path = "../../../testing/decoders/inside/kafka.rs"]
 pub mod fuzzing;
 mod gateway;
 mod group_configs;

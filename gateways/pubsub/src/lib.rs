@@ -25,7 +25,9 @@ mod dispatch;
 mod errors;
 mod fields;
 mod filter;
+#[cfg(debug_assertions)]
 #[doc(hidden)]
+#[path = "../../../testing/decoders/inside/pubsub.rs"]
 pub mod fuzzing;
 mod grpc;
 mod http2;

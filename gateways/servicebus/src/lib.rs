@@ -27,7 +27,9 @@ mod dev;
 mod emulator;
 mod entity;
 mod errors;
+#[cfg(debug_assertions)]
 #[doc(hidden)]
+#[path = "../../../testing/decoders/inside/servicebus.rs"]
 pub mod fuzzing;
 mod health;
 mod inspect;

@@ -24,6 +24,9 @@ mod client_errors;
 pub mod config;
 mod declarations;
 mod effect;
+#[cfg(debug_assertions)]
+#[doc(hidden)]
+#[path = "../../../testing/decoders/inside/sqs.rs"]
 pub mod fuzzing;
 mod gateway;
 mod inspect;

@@ -123,7 +123,7 @@ pub fn row() -> Vec<Vec<u8>> {
 }
 
 pub fn checkpoint() -> Vec<Vec<u8>> {
-    ["catalog", "shard"].map(|of| phalanx_state_machine::fuzzing::write_rows(&machine_rows(of))).to_vec()
+    ["catalog", "shard"].map(|of| crate::checks::state_machine::write_rows(&machine_rows(of))).to_vec()
 }
 
 pub fn entry() -> Vec<Vec<u8>> {
@@ -344,5 +344,5 @@ pub fn authorization() -> Vec<Vec<u8>> {
 }
 
 pub fn backup_file() -> Vec<Vec<u8>> {
-    vec![phalanx_backup::fuzzing::sample()]
+    vec![read("crates/backup/tests/golden/backup-1.phx")]
 }

@@ -3,8 +3,14 @@
 //!
 //! For tests only. `tests/it` calls the targets with mutated and absurd bytes on the stable toolchain; the
 //! programs in `fuzz/` pass the same functions to a fuzzer.
+//!
+//! The check of a private decoder is in the folder `inside/`. The decoder's crate compiles that file as its
+//! module `fuzzing`, but only with debug assertions, so no release has it. A Cargo feature would do the same,
+//! but then the demo and the tests would no longer share one build.
+#![cfg(debug_assertions)]
 #![deny(missing_docs)]
 
+mod checks;
 mod corpus;
 mod mutate;
 
@@ -59,11 +65,11 @@ pub const TARGETS: &[FuzzTarget] = &[
         run: phalanx_gateway_kafka::fuzzing::request,
         corpus: corpus::kafka_requests,
     },
-    FuzzTarget { name: "command_batch", run: phalanx_state_machine::fuzzing::batch, corpus: corpus::batch },
-    FuzzTarget { name: "machine_row", run: phalanx_state_machine::fuzzing::row, corpus: corpus::row },
+    FuzzTarget { name: "command_batch", run: checks::state_machine::batch, corpus: corpus::batch },
+    FuzzTarget { name: "machine_row", run: checks::state_machine::row, corpus: corpus::row },
     FuzzTarget {
         name: "machine_checkpoint",
-        run: phalanx_state_machine::fuzzing::checkpoint,
+        run: checks::state_machine::checkpoint,
         corpus: corpus::checkpoint,
     },
     FuzzTarget { name: "log_entry", run: phalanx_raft::fuzzing::entry, corpus: corpus::entry },
@@ -112,14 +118,10 @@ pub const TARGETS: &[FuzzTarget] = &[
     },
     FuzzTarget {
         name: "amqp10_connection",
-        run: phalanx_amqp10_wire::fuzzing::connection,
+        run: checks::amqp10_wire::connection,
         corpus: corpus::amqp10_connection,
     },
-    FuzzTarget {
-        name: "amqp10_message",
-        run: phalanx_amqp10_wire::fuzzing::message,
-        corpus: corpus::amqp10_message,
-    },
+    FuzzTarget { name: "amqp10_message", run: checks::amqp10_wire::message, corpus: corpus::amqp10_message },
     FuzzTarget {
         name: "servicebus_entity",
         run: phalanx_gateway_servicebus::fuzzing::entity_description,
@@ -154,7 +156,7 @@ pub const TARGETS: &[FuzzTarget] = &[
         },
         corpus: corpus::jms_selector,
     },
-    FuzzTarget { name: "backup_file", run: phalanx_backup::fuzzing::backup, corpus: corpus::backup_file },
+    FuzzTarget { name: "backup_file", run: checks::backup::file, corpus: corpus::backup_file },
 ];
 
 /// Runs the target of that name with `data`: the body of each fuzz program.

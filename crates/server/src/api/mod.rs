@@ -7,6 +7,7 @@ pub mod cluster;
 pub mod messages;
 pub mod precheck;
 pub mod queues;
+pub mod recognition;
 pub mod records;
 pub mod rehearsal;
 pub mod topics;
@@ -21,8 +22,11 @@ mod page;
 mod retry;
 mod stats;
 
-pub(crate) use messages::settle::items_from_proto;
-pub(crate) use messages::{accept_encoded, check_encoded, check_messages, new_messages, store_checked};
+// For the module `fuzzing`.
+#[cfg(debug_assertions)]
+pub(crate) use messages::{
+    accept_encoded, check_encoded, check_messages, new_messages, settle::items_from_proto, store_checked,
+};
 
 use std::sync::Arc;
 

@@ -17,6 +17,8 @@
 mod damage;
 mod engine;
 mod frame;
+#[cfg(debug_assertions)]
+#[path = "../../../../testing/decoders/inside/storage_checkpoint.rs"]
 pub(crate) mod fuzzing;
 mod garbage;
 mod install;

@@ -3,7 +3,6 @@
 use bytes::{Bytes, BytesMut};
 use phalanx_gateway_amqp091::codec::method::ChannelClose;
 use phalanx_gateway_amqp091::codec::{self, DecodeError, FieldTable, FieldValue, Frame, Payload, Properties};
-use phalanx_gateway_amqp091::fuzzing;
 use proptest::collection::vec;
 use proptest::option::of;
 use proptest::prelude::*;
@@ -119,7 +118,8 @@ proptest! {
     ) {
         let mut written = BytesMut::new();
         codec::write_content(&mut written, 7, &sent, &body, 4096);
-        prop_assert!(fuzzing::frames(&written));
+        #[cfg(debug_assertions)]
+        prop_assert!(phalanx_gateway_amqp091::fuzzing::frames(&written));
         let (mut input, mut header, mut received) = (BytesMut::new(), None, Vec::new());
         for read in written.chunks(read_bytes) {
             input.extend_from_slice(read);

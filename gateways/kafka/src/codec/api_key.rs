@@ -43,6 +43,7 @@ macro_rules! api_keys {
             }
 
             /// Decodes a request and encodes it again.
+            #[cfg(debug_assertions)]
             pub(crate) fn recode(self, version: i16, body: Bytes) -> Result<Bytes, DecodeError> {
                 match self {
                     $(Self::$name => {

@@ -1,5 +1,6 @@
 //! Bytes that real clients have sent to the gateway. They also seed the fuzzer.
 //! A line has the bytes in hex, a tab, and what they are.
+#![cfg(debug_assertions)]
 
 use phalanx_gateway_kafka::fuzzing;
 

@@ -19,6 +19,7 @@ use phalanx_gateway::http::ResponseBody;
 
 use crate::{Error, Scope, State, auth};
 pub(crate) use atom::error as error_response;
+#[cfg(debug_assertions)]
 pub(crate) use description::read_definition;
 use route::Route;
 

@@ -9,7 +9,7 @@ pub(crate) mod ttl;
 use phalanx_amqp10_wire::Message as AmqpMessage;
 use phalanx_gateway_amqp10_kit::message as amqp;
 
-pub(crate) use amqp::{changed_headers, store_and_restore};
+pub(crate) use amqp::changed_headers;
 pub(crate) use dead_letter::{DEAD_LETTER_DESCRIPTION, DEAD_LETTER_REASON, with_dead_letter_reason};
 pub(crate) use delivered::DeliveryForm;
 pub(crate) use sent::to_native;

@@ -158,6 +158,7 @@ fn translate_correlation(
 }
 
 /// Whether this is a filter or an action.
+#[cfg(debug_assertions)]
 pub(crate) fn is_valid_sql(expression: &str) -> bool {
     let sql = Sql::new(expression);
     sql::translate_filter(&sql).is_ok() || sql::translate_action(&sql).is_ok()

@@ -1,4 +1,5 @@
 //! Requests of real clients, as files. See `tests/golden/README.md`.
+#![cfg(debug_assertions)]
 
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;

@@ -3,6 +3,7 @@
 //!
 //! `PHALANX_DECODER_CASES=1000000` tries more.
 
+#![cfg(debug_assertions)]
 #![allow(clippy::unwrap_used)]
 
 mod allocation;

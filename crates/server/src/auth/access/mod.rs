@@ -435,6 +435,7 @@ impl Authorizer for AccessControl {
 }
 
 /// Whether an `authorization` header is well-formed, regardless of whether its credentials are valid.
+#[cfg(debug_assertions)]
 pub(crate) fn is_well_formed(header: &str) -> bool {
     bearer(header).map_or_else(|| basic(header).is_some(), token::is_well_formed)
 }

@@ -212,6 +212,7 @@ fn verify(token: &str, keys: &[Key], validation: &Validation) -> Result<Verified
 }
 
 /// Whether this is a well-formed token, whoever signed it.
+#[cfg(debug_assertions)]
 pub fn is_well_formed(token: &str) -> bool {
     let _ = PROVIDER.install_default();
     let keys = [AlgorithmFamily::Ec, AlgorithmFamily::Ed].map(|family| {

@@ -1,9 +1,9 @@
-//! The checks of the fuzz targets. Each returns whether the input was accepted, and panics if an invariant is
-//! violated.
+//! Checks the decoders of AMQP 1.0.
 
 use bytes::{Bytes, BytesMut};
-
-use crate::{AMQP_HEADER, Connection, DecodeError, DeliveryState, Event, Frame, Message, SaslCode, Settings};
+use phalanx_amqp10_wire::{
+    AMQP_HEADER, Connection, DecodeError, DeliveryState, Event, Frame, Message, SaslCode, Settings,
+};
 
 /// A message that was decoded can be encoded, and that encoding is stable.
 pub fn message(data: &[u8]) -> bool {

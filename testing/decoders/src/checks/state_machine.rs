@@ -1,20 +1,16 @@
-//! Entry points for property tests and fuzz targets, one for each decoder of stored bytes.
-//!
-//! Each function returns whether the bytes were accepted. It panics if a decoder does, or if a decoder
-//! accepts something that changes when it is encoded again. Not for use in products.
+//! Checks the decoders of the state machine. What they accept must not change when it is encoded again.
 
 use bytes::Bytes;
-use prost::Message;
-
-use crate::books::QueueBooks;
-use crate::catalog::QueueEntry;
-use crate::catalog::records::RecordRow;
-use crate::command::{Batch, CommandKind, GroupRow, NodeRow, PutQueue};
-use crate::machine::{Entry, Machine, MachineKind};
-use crate::rows::{
+use phalanx_state_machine::books::QueueBooks;
+use phalanx_state_machine::catalog::QueueEntry;
+use phalanx_state_machine::catalog::records::RecordRow;
+use phalanx_state_machine::command::{Batch, CommandKind, GroupRow, NodeRow, PutQueue};
+use phalanx_state_machine::machine::{Entry, Machine, MachineKind};
+use phalanx_state_machine::rows::{
     ConsumerRow, IdWindowRow, LeaseRow, MachineRow, MatchRow, PageRow, PageStateRow, ProducerRow, QueueRow,
     RecordProducerRow, SendResultsRow, SettleResultsRow,
 };
+use prost::Message;
 
 /// Whether the bytes decode as such a message. One that does must not change when it is encoded again.
 fn message<T: Message + Default + PartialEq + std::fmt::Debug>(data: &[u8]) -> bool {
@@ -36,7 +32,7 @@ pub fn batch(data: &[u8]) -> bool {
             let count = batch.commands.len();
             let applied = machine.apply(Entry { index: 2, term: 1, batch: batch.clone() });
             assert_eq!(applied.replies.len(), count, "one reply for each command");
-            crate::invariants::check(&machine).unwrap_or_else(|why| panic!("{why}"));
+            phalanx_state_machine::invariants::check(&machine).unwrap_or_else(|why| panic!("{why}"));
         }
     }
     accepted

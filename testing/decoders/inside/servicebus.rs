@@ -19,7 +19,7 @@ pub fn entity_description(body: &[u8]) -> bool {
 /// Stores an encoded message, and encodes it again for a receiver. Returns whether it is a message.
 #[must_use]
 pub fn message(payload: &[u8]) -> bool {
-    crate::message::store_and_restore(&payload.to_vec().into()).is_some()
+    phalanx_gateway_amqp10_kit::message::store_and_restore(&payload.to_vec().into()).is_some()
 }
 
 /// Translates SQL as a rule's filter and as its action. Returns whether it is one of them.
