@@ -16,7 +16,12 @@ pub fn message(object: &mut Map<String, Value>, message: &Message) {
     object.insert("priority".to_owned(), json!(message.priority));
     let mut headers = Map::new();
     for (name, header) in &message.headers {
-        text_or_base64(&mut headers, name, header);
+        if name.ends_with("_base64") {
+            // As text, it would be read back as the encoded value of another header.
+            headers.insert(format!("{name}_base64"), json!(STANDARD.encode(header)));
+        } else {
+            text_or_base64(&mut headers, name, header);
+        }
     }
     let headers = if headers.is_empty() { Value::Null } else { Value::Object(headers) };
     object.insert("headers".to_owned(), headers);

@@ -229,6 +229,7 @@ mod tests {
             .group("customer-7")
             .header("tenant", "acme")
             .header("raw", vec![0xfe])
+            .header("raw_base64", "text")
             .content_type("text/plain")
             .deduplication_id("d")
             .correlation_id("c")
