@@ -84,6 +84,9 @@ registry! {
         /// The uid of the message's original queue, its sequence there, and the time in milliseconds since
         /// the Unix epoch.
         ORIGIN = "phalanx-dead-letter-origin",
+        /// [`ORIGIN`] as it was before a gateway first relayed the dead letter. A relay sends a new message,
+        /// so the nodes start again with the other headers.
+        FIRST_ORIGIN = "phalanx-dead-letter-first-origin",
         /// When the message was first delivered, in milliseconds since the Unix epoch.
         FIRST_DELIVERY_MS = "phalanx-dead-letter-first-delivery-ms",
         /// One line for each queue that the message has left, oldest first: time, reason, attempts, queue.

@@ -278,4 +278,7 @@ features! {
     Forgetting = 11,
     /// A new object keeps the kind and the traits that its creator declares, and its rules follow from them.
     Declarations = 11,
+    /// RabbitMQ: a dead-letter exchange passes on the private headers of other protocols, and all gateways
+    /// know the header with a message's first origin.
+    CarriedHeaders = 11,
 }

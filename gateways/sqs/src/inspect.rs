@@ -58,7 +58,7 @@ impl MessageInspector for Inspector {
             shown.add("MessageId", stored.given_id());
             shown.add("Sns.MessageId", published_id);
         }
-        let sent_ms = Origin::of_dead_letter(message).map_or(stored.enqueued_ms, |origin| origin.sent_ms);
+        let sent_ms = Origin::first(message).map_or(stored.enqueued_ms, |origin| origin.sent_ms);
         shown.add("SentTimestamp", Some(sent_ms));
         let group = Some(&message.group).filter(|group| !group.is_empty()).or(message.headers.get(TENANT));
         shown.add_bytes("MessageGroupId", group.cloned());

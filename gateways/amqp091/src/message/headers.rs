@@ -11,6 +11,8 @@ use crate::limits::READABLE_HEADERS_MAX;
 
 /// The W3C trace context, for which Phalanx has a field.
 pub(super) const TRACEPARENT: &str = "traceparent";
+/// The delay that a delayed exchange applies, ms. It is negative once that has happened.
+pub(super) const DELAY: &str = "x-delay";
 /// Headers that RabbitMQ writes, or that must be arrays. If they come from another protocol, consumers get
 /// them behind [`ESCAPED`]: they would believe them, or could not publish them again.
 pub(super) const OF_BROKER: [&str; 11] = [

@@ -5,6 +5,7 @@
 //! one more header holds the properties as they were published, so AMQP consumers get the same bytes.
 
 pub(crate) mod amqp10;
+mod dead_letter;
 pub(crate) mod encode;
 pub(crate) mod frame_limit;
 mod headers;

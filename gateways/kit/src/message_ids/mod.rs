@@ -140,9 +140,11 @@ impl MessageIds {
         // second step, that may be an earlier cluster, and a guess might give the id of another message.
         let is_ambiguous = || {
             let history = dead_letter_header(message, dead_letter::HISTORY);
-            history.is_some_and(|steps| steps.contains('\n')) && self.was_restored(queue.cluster)
+            let is_relayed = Origin::before_relays(message).is_some();
+            (is_relayed || history.is_some_and(|steps| steps.contains('\n')))
+                && self.was_restored(queue.cluster)
         };
-        match Origin::of_dead_letter(message).filter(|_| !is_ambiguous()) {
+        match Origin::first(message).filter(|_| !is_ambiguous()) {
             Some(origin) => self.at(ClusterQueue { uid: origin.queue_uid, ..queue }, origin.sequence),
             None => self.at(queue, sequence),
         }

@@ -21,13 +21,25 @@ impl Origin {
     #[must_use]
     pub fn of(received: &ReceivedMessage, queue_uid: u64) -> Self {
         let here = Self { queue_uid, sequence: received.sequence, sent_ms: received.enqueued_ms };
-        Self::of_dead_letter(&received.message).unwrap_or(here)
+        Self::first(&received.message).unwrap_or(here)
+    }
+
+    /// Like [`Self::of_dead_letter`], but also of a dead letter that a relay has passed on.
+    #[must_use]
+    pub fn first(message: &Message) -> Option<Self> {
+        Self::before_relays(message).or_else(|| Self::of_dead_letter(message))
     }
 
     /// `None` if the message is no dead letter.
     #[must_use]
     pub fn of_dead_letter(message: &Message) -> Option<Self> {
         dead_letter_header(message, dead_letter::ORIGIN).and_then(Self::parse)
+    }
+
+    /// `None` if no relay has passed the message on, or if it was moved since.
+    pub(super) fn before_relays(message: &Message) -> Option<Self> {
+        let origin = Self::parse(text(message, dead_letter::FIRST_ORIGIN)?)?;
+        (!text(message, dead_letter::HISTORY)?.lines().any(is_move)).then_some(origin)
     }
 
     fn parse(header: &str) -> Option<Self> {
@@ -40,7 +52,11 @@ impl Origin {
 #[must_use]
 pub fn dead_letter_header<'a>(message: &'a Message, name: &str) -> Option<&'a str> {
     let last_step = text(message, dead_letter::HISTORY)?.lines().last()?;
-    text(message, name).filter(|_| last_step.split(' ').nth(1) != Some("moved"))
+    text(message, name).filter(|_| !is_move(last_step))
+}
+
+fn is_move(step: &str) -> bool {
+    step.split(' ').nth(1) == Some("moved")
 }
 
 fn text<'a>(message: &'a Message, name: &str) -> Option<&'a str> {

@@ -5,12 +5,14 @@
 //! | [`Relays`] | runs a task for each record, and restarts it with back-off | a [`Relay`] |
 //! | [`Poster`] | posts to an HTTP endpoint, with an adaptive window | a [`PushProtocol`] |
 //! | [`Mover`] | moves to other queues, and isolates a rejected message | a [`Move`] for each message |
+//! | [`carry_over`] | keeps what the protocol of a dead letter's sender has stored | its own changes |
 //! | [`RelayMemory`] | counts a message before it is fetched | a pool |
 //! | [`RelayFailures`] | tells all nodes why deliveries fail | the outcome of each attempt |
 //!
 //! Invariant: a message is acknowledged only when its target has it, or its protocol gives it up. So a relay
 //! may stop at any point: what it holds returns to its queue, in order.
 
+mod carried;
 mod failures;
 mod memory;
 mod moving;
@@ -20,6 +22,7 @@ mod tasks;
 #[cfg(test)]
 mod tests;
 
+pub use carried::{carry_over, has_room_for_relay, is_relay_note};
 pub use failures::{FailureReasons, RelayFailures};
 pub use memory::RelayMemory;
 pub use moving::{Method, Move, Mover, Outgoing, Progress, SendReport, send_copies};

@@ -100,7 +100,7 @@ fn like_xml(value: Value) -> Value {
 
 async fn show(call: &Call, address: &QueueAddress, id: &str, peeked: &Peeked) -> Result<Value, ApiError> {
     let message = &peeked.message;
-    let sent_ms = Origin::of_dead_letter(message).map_or(unix_ms(peeked.enqueued), |origin| origin.sent_ms);
+    let sent_ms = Origin::first(message).map_or(unix_ms(peeked.enqueued), |origin| origin.sent_ms);
     let (text, all_attributes) = text_and_attributes(call, address, message, sent_ms, id).await?;
     let attributes = attributes::make_valid(attributes::select(all_attributes, &["All".to_owned()]));
     let shown: Map<_, _> = attributes.iter().map(|(name, value)| (name.clone(), value.to_json())).collect();

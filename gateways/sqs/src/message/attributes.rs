@@ -11,6 +11,7 @@ use bytes::Bytes;
 use phalanx_client::Message;
 use phalanx_client::headers::{ESCAPE_PREFIX, stored_name, user_headers};
 use phalanx_client::limits::HEADER_NAME_BYTES_MAX;
+use phalanx_gateway::relay::is_relay_note;
 use serde_json::{Value, json};
 
 use super::{body, headers};
@@ -254,9 +255,15 @@ pub fn make_valid(attributes: Attributes) -> Attributes {
     if attributes.len() <= ATTRIBUTES_MAX && attributes.iter().all(|(name, value)| is_valid(name, value)) {
         return attributes;
     }
+    let (notes, of_sender): (Attributes, Attributes) =
+        attributes.into_iter().partition(|(name, _)| is_relay_note(name));
+    // Even the attribute for the notes would push out one of these.
+    if of_sender.len() == ATTRIBUTES_MAX && of_sender.iter().all(|(name, value)| is_valid(name, value)) {
+        return of_sender;
+    }
     let mut valid = Attributes::new();
     let mut more = serde_json::Map::new();
-    for (name, attribute) in attributes {
+    for (name, attribute) in of_sender.into_iter().chain(notes) {
         if valid.len() < ATTRIBUTES_MAX - 1 && is_valid(&name, &attribute) && name != MORE_ATTRIBUTES {
             valid.insert(name, attribute);
         } else {

@@ -2,7 +2,7 @@
 
 #[allow(dead_code)]
 #[path = "../../../amqp091/tests/it/support.rs"]
-mod support;
+pub mod support;
 
 use futures::FutureExt as _;
 use futures::future::LocalBoxFuture;

@@ -13,6 +13,7 @@ mod objects;
 mod pubsub;
 mod rabbitmq_addresses;
 mod rabbitmq_receivers;
+mod relays;
 mod shared_port;
 mod sqs;
 

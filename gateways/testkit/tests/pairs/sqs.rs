@@ -2,7 +2,7 @@
 
 #[allow(dead_code)]
 #[path = "../../../sqs/tests/it/support.rs"]
-mod support;
+pub mod support;
 
 use std::rc::Rc;
 

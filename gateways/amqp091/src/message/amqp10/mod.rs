@@ -10,19 +10,22 @@ pub(crate) mod values;
 use bytes::Bytes;
 use phalanx_amqp10_wire::{Body, Map, Message as Amqp10Message, Value};
 use phalanx_client::Message;
-use phalanx_client::headers::amqp10::ANNOTATIONS;
-use phalanx_client::headers::dead_letter;
-use phalanx_gateway_amqp10_kit::message::{has_many_headers, jms, merge_annotations, text_header};
+use phalanx_client::headers::amqp10::{
+    ANNOTATIONS, BODY, GROUP_ID, REPLY_TO_GROUP_ID, SECTIONS, SUBJECT, TO,
+};
+use phalanx_client::headers::{dead_letter, types};
+use phalanx_gateway_amqp10_kit::message::{
+    changed_headers, has_many_headers, jms, merge_annotations, text_header,
+};
 
 use super::frame_limit::fit_into_frame;
-use super::headers::{EXCHANGE, PROPERTIES};
+use super::headers::{DELAY, EXCHANGE, PROPERTIES};
 use super::{AmqpMessage, is_moved_dead_letter};
 use crate::codec::{FieldTable, FieldValue, Properties, routing_key};
 use crate::error::{ReplyError, precondition_failed};
 
 /// The `type` of a message whose body is encoded sections.
 const ENCODED_BODY: &str = "amqp-1.0";
-const DELAY: &str = "x-delay";
 
 pub(crate) fn is_from_amqp10(stored: &Message) -> bool {
     !jms::is_foreign(stored)
@@ -58,8 +61,39 @@ pub(crate) fn mark_routed(message: &mut Message, routed: AmqpMessage) -> Result<
     Ok(())
 }
 
+/// Writes into the sections of `message` what a dead-letter exchange has changed in `headers`, which are
+/// those of `stored` in AMQP 0-9-1.
+pub(super) fn record_death(stored: &Message, headers: &FieldTable, message: &mut Message) {
+    let kept = stored.headers.get(SECTIONS).and_then(|sections| Amqp10Message::decode(sections).ok());
+    if kept.is_none() && !is_from_amqp10(stored) {
+        return;
+    }
+    let mut sections = kept.unwrap_or_default();
+    // Clients discard a message that says that it has expired.
+    if let Some(header) = &mut sections.header {
+        header.ttl = None;
+    }
+    if let Some(properties) = &mut sections.properties {
+        properties.absolute_expiry_time = None;
+    }
+    if let Some(Ok(Value::Map(added))) = stored.headers.get(ANNOTATIONS).map(Value::decode) {
+        merge_annotations(&mut sections.message_annotations, added);
+    }
+    // Azure's SDKs expect annotations of simple types, so their messages get these only on delivery.
+    if is_from_amqp10(stored) {
+        annotations::record_deaths(&mut sections.message_annotations, headers);
+        if let Some(delay_ms @ ..0) = headers.get(DELAY).and_then(FieldValue::as_i64) {
+            mark_delayed(&mut sections, delay_ms);
+            if stored.headers.contains_key(DELAY) {
+                message.headers.extend(changed_headers(DELAY, delay_ms.into()));
+            }
+        }
+    }
+    message.headers.insert(SECTIONS.to_owned(), sections.to_bytes());
+}
+
 /// A message of AMQP 1.0 with the deaths and the route of `letter`, which is its form in AMQP 0-9-1.
-pub(crate) fn dead_letter(stored: &Message, mut letter: AmqpMessage) -> Result<Message, ReplyError> {
+pub(super) fn rebuild_dead_letter(stored: &Message, mut letter: AmqpMessage) -> Result<Message, ReplyError> {
     let mut sent = jms::restore(stored);
     if let Some(headers) = &letter.properties.headers {
         annotations::record_deaths(&mut sent.message_annotations, headers);
@@ -106,7 +140,12 @@ pub(crate) fn convert_delivery(queue: &str, stored: &Message, delivery: &mut Amq
     let has_exchange = stored.headers.contains_key(EXCHANGE);
     let is_published = has_exchange || stored.headers.contains_key(PROPERTIES) || stored.routing_key == queue;
     let mut exchange = text_header(stored, EXCHANGE).unwrap_or_default().to_owned();
-    if is_published && !is_from_amqp10(stored) {
+    if is_published && !is_from_amqp10(stored) && has_sections(stored) {
+        // It was sent to Service Bus, and has passed a dead-letter exchange.
+        if let Some(headers) = AmqpMessage::from_message(stored.clone(), queue).properties.headers {
+            annotations::record_deaths(&mut delivery.message_annotations, &headers);
+        }
+    } else if is_published && !is_from_amqp10(stored) {
         let published = AmqpMessage::from_message(stored.clone(), queue);
         *delivery = Amqp10Message {
             body: body_of(&published),
@@ -139,13 +178,20 @@ pub(crate) fn convert_delivery(queue: &str, stored: &Message, delivery: &mut Amq
     }
 }
 
-fn is_converted(stored: &Message) -> bool {
+/// Whether the message has parts that only its form in AMQP 1.0 can show.
+fn has_sections(stored: &Message) -> bool {
+    [SECTIONS, BODY, SUBJECT, TO, GROUP_ID, REPLY_TO_GROUP_ID, types::LIST]
+        .iter()
+        .any(|name| stored.headers.contains_key(*name))
+}
+
+pub(super) fn is_converted(stored: &Message) -> bool {
     is_from_amqp10(stored)
         && stored.headers.contains_key(EXCHANGE)
         && !stored.headers.contains_key(PROPERTIES)
 }
 
-fn set_route(message: &mut Message, routed: AmqpMessage) {
+pub(super) fn set_route(message: &mut Message, routed: AmqpMessage) {
     message.routing_key = routing_key::text(&routed.routing_key).into_owned();
     message.headers.insert(EXCHANGE.to_owned(), routed.exchange.into());
 }

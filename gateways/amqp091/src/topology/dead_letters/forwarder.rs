@@ -23,7 +23,7 @@ use super::due_duplicates::{may_become_letter, send_all};
 use super::history::Death;
 use super::served::{LetterId, NotedTargets, ServedTargets, letter_id};
 use crate::error::ReplyError;
-use crate::message::{AmqpMessage, amqp10};
+use crate::message::AmqpMessage;
 use crate::topology::delays::{DELAY_QUEUE, Delay, copies_of_due, wait_for_queue};
 use crate::topology::errors::{Result, access_refused, precondition_failed};
 use crate::topology::host::VirtualHost;
@@ -205,12 +205,8 @@ impl Forwarder<'_> {
             .route(&rule.exchange, &letter.routing_key, &copy_keys, &letter.properties)
             .await?;
         route.mark_delayed(&mut letter.properties);
-        let message = if amqp10::is_from_amqp10(stored) {
-            amqp10::dead_letter(stored, letter)?
-        } else {
-            letter.into_stored(&self.host.features)?
-        };
-        let mut message = message.header(TRAIL, death.trail.clone()).group(stored.group.clone());
+        let mut message =
+            letter.into_dead_letter(stored, &self.host.features)?.header(TRAIL, death.trail.clone());
         if self.host.features.has(Feature::RabbitHeaders) {
             message = message.header(HISTORY, death.step.clone());
         }

@@ -6,7 +6,7 @@ use super::*;
 use crate::message::AmqpMessage;
 
 /// Arguments of a queue whose messages expire at once, and then go to another one.
-fn expiring_to(queue: &str) -> Value {
+pub(super) fn expiring_to(queue: &str) -> Value {
     json!({"x-message-ttl": 10, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": queue})
 }
 

@@ -2,6 +2,7 @@
 
 mod dead_letters;
 mod delays;
+mod foreign_letters;
 mod queues;
 mod routing;
 mod upgrade;
