@@ -121,7 +121,7 @@ impl Names {
         }
     }
 
-    /// What has this name now. An object hides an alias. An alias without its target is an error.
+    /// What has this name now. An older object hides an alias. An alias without its target is an error.
     pub async fn resolve(&self, namespace: &str, name: &str) -> Result<Option<Node>, Error> {
         if let Some(node) = self.object(namespace, name).await? {
             return Ok(Some(node));
@@ -212,6 +212,18 @@ impl Names {
         let source = name.strip_suffix(DEAD_LETTER_SUFFIX).unwrap_or(&name);
         let entity = Box::pin(self.read_entity(namespace, source)).await?;
         if entity.is_none() { Ok(None) } else { self.object(namespace, &name).await }
+    }
+
+    /// Whether a subscription of a topic that exists now would have this name or path.
+    pub async fn is_subscription_path(&self, namespace: &str, path: &str) -> Result<bool, Error> {
+        let Some((parent, _)) = path.rsplit_once('/') else { return Ok(false) };
+        if self.native_topic(namespace, parent).await?.is_some() {
+            return Ok(true);
+        }
+        match parent.rsplit_once('/').filter(|(_, last)| last.eq_ignore_ascii_case("subscriptions")) {
+            Some((topic, _)) => Ok(self.native_topic(namespace, topic).await?.is_some()),
+            None => Ok(false),
+        }
     }
 
     /// The topic of Phalanx that stands for a topic string now. One of Service Bus does so in any case.

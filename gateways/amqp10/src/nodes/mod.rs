@@ -142,9 +142,7 @@ async fn resolve(scope: &Scope, address: Address<'_>, action: AccessAction) -> R
         return Err(Error::not_found(name));
     }
     // A queue of that name would take the place of the subscription.
-    if let Some((topic, _)) = name.rsplit_once('/')
-        && scope.state.names.is_native_topic(&scope.namespace, topic).await?
-    {
+    if Box::pin(scope.state.names.is_subscription_path(&scope.namespace, name)).await? {
         return Err(Error::not_found(name));
     }
     scope.state.names.require_unreserved(&scope.namespace, name).await?;
