@@ -28,6 +28,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from phalanx_harness import NODES, TIMEOUT_S, wait_until
+from phalanx_harness.isolated import IsolatedCluster, enter_own_namespaces
 from phalanx_harness.watched import RULES
 
 # The node that is struck. Its data is on the file system that this program makes.
@@ -40,15 +41,15 @@ PROMETHEUS = "127.0.0.1:9090"
 CONSOLE = "127.0.0.1:7720"
 # These depend on the load of the machine, not on the state.
 LOAD_ALERTS = {"SlowDisk", "SlowCommits", "Overloaded", "NothingConsumed", "LogOverBudget"}
-CONFIG = """insecure = true
-node = {{ id = {node}, data_dir = "{data}" }}
-client.listen = "{host}:7420"
-peer.listen = "{host}:7520"
-admin.listen = "{host}:7620"
-console.listen = "off"
-cluster.shards = 2
-wal = {{ segment_bytes = 4194304, budget_bytes = 20971520 }}
-limits = {{ request_bytes = 1572864, copy_bytes_per_second = 1048576 }}
+#: A log that the backlog outgrows, and copies that are slow enough to be seen. The console is a process apart.
+SECTIONS = """[wal]
+segment_bytes = 4194304
+budget_bytes = 20971520
+[limits]
+request_bytes = 1572864
+copy_bytes_per_second = 1048576
+[console]
+listen = "off"
 """
 
 
@@ -63,10 +64,6 @@ class Row(NamedTuple):
     readyz: str
     metrics: str
     alerts: str
-
-
-def host(node: int) -> str:
-    return f"10.77.0.{node}"
 
 
 def run(line: str) -> None:
@@ -84,42 +81,35 @@ def get(url: str, opener: Any = urllib.request.build_opener(), seconds: float = 
         return 0, ""
 
 
-class Cluster:
-    """Three nodes, each in a network namespace, with a Prometheus and a console. `stack` ends them."""
+class Cluster(IsolatedCluster):
+    """Three nodes with a Prometheus and a console. `stack` ends these two, and unmounts the victim's disk."""
 
     def __init__(self, arguments: argparse.Namespace, work: Path, stack: ExitStack) -> None:
+        super().__init__(arguments.phalanx, shards=len(GROUPS) - 1, wal=SECTIONS)
         self.arguments, self.work, self.stack = arguments, work, stack
-        self.disk = work / f"node-{VICTIM}"
-        self.nodes: dict[int, subprocess.Popen[bytes]] = {}
+        self.disk = work / "disk"
         self.browser = urllib.request.build_opener(urllib.request.HTTPCookieProcessor())
-        self.servers = ",".join(f"{host(node)}:7420" for node in NODES)
 
     def set_up(self) -> None:
-        self.make_network()
         self.make_disk()
-        for node in NODES:
-            peers = "".join(
-                f'[[peers]]\nid = {peer}\npeer = "{host(peer)}:7520"\nclient = "{host(peer)}:7420"\n' for peer in NODES
-            )
-            config = CONFIG.format(node=node, data=self.work / f"node-{node}/data", host=host(node))
-            (self.work / f"{node}.toml").write_text(config + peers)
-            self.start(node)
+        self.stack.enter_context(self)
         wait_until("the cluster is ready", self.is_well)
         for queue in ("probe", "backlog"):
-            self.phalanx(f"queue create {queue}").check_returncode()
+            self.ask("queue", "create", queue)
         self.start_watchers()
 
-    def make_network(self) -> None:
-        run("mount -t tmpfs tmpfs /run")
-        run("ip link add hub type bridge")
-        for line in ("link set lo up", f"addr add {host(100)}/24 dev hub", "link set hub up"):
-            run(f"ip {line}")
-        for node in NODES:
-            run(f"ip netns add node-{node}")
-            run(f"ip link add port-{node} type veth peer name eth0 netns node-{node}")
-            run(f"ip link set port-{node} master hub up")
-            for line in ("link set lo up", f"addr add {host(node)}/24 dev eth0", "link set eth0 up"):
-                run(f"ip -n node-{node} {line}")
+    def data(self, node: int) -> Path:
+        return self.disk / "data" if node == VICTIM else super().data(node)
+
+    def log(self, node: int) -> Path:
+        return self.work / f"node-{node}.log"
+
+    def admin_address(self, node: int) -> str:
+        return f"{self.host(node)}:{self.admin_ports[node]}"
+
+    def _program(self, node: int) -> list[str]:
+        *prefix, binary = super()._program(node)
+        return [*prefix, self.arguments.nodes[node - 1] if self.arguments.nodes else binary]
 
     def make_disk(self) -> None:
         image = self.work / "disk.img"
@@ -143,18 +133,8 @@ class Cluster:
         self.stack.callback(process.kill)
         return process
 
-    def start(self, node: int, *variables: str) -> None:
-        binary = self.arguments.nodes[node - 1] if self.arguments.nodes else self.arguments.phalanx
-        server = [binary, "server", "--until-stdin-closes", "--config", f"{self.work}/{node}.toml"]
-        command = ["ip", "netns", "exec", f"node-{node}", "env", *variables, *server]
-        self.nodes[node] = self.spawn(f"node-{node}", command, stdin=subprocess.PIPE)
-
-    def kill(self, node: int) -> None:
-        self.nodes[node].kill()
-        self.nodes[node].wait()
-
     def start_watchers(self) -> None:
-        targets = [{"targets": [f"{host(node)}:7620" for node in NODES]}]
+        targets = [{"targets": [self.admin_address(node) for node in NODES]}]
         config = {
             "global": {"scrape_interval": "2s", "evaluation_interval": "1s"},
             "rule_files": [str(RULES)],
@@ -164,14 +144,13 @@ class Cluster:
         files = [f"--config.file={self.work}/prometheus.yml", f"--storage.tsdb.path={self.work}/tsdb"]
         self.spawn("prometheus", ["prometheus", *files, f"--web.listen-address={PROMETHEUS}"])
         wait_until("Prometheus answers", lambda: get(f"http://{PROMETHEUS}/-/ready")[0] == 200)
-        command = [self.arguments.phalanx, "--servers", self.servers, "console", "--listen", CONSOLE]
-        console = self.spawn("console", command, stdout=subprocess.PIPE)
+        command = [self.arguments.phalanx, "console", "--listen", CONSOLE]
+        console = self.spawn("console", command, env=self.environment(), stdout=subprocess.PIPE)
         assert console.stdout
         get(console.stdout.readline().decode().strip(), self.browser, TIMEOUT_S)
 
     def phalanx(self, words: str, text: str = "") -> subprocess.CompletedProcess[str]:
-        command = [self.arguments.phalanx, "--servers", self.servers, *words.split()]
-        return subprocess.run(command, input=text, capture_output=True, text=True, timeout=TIMEOUT_S)
+        return self.run(*words.split(), stdin=text)
 
     def is_well(self) -> bool:
         return self.readyz() == "200 200 200" and self.phalanx("check").returncode == 0
@@ -190,15 +169,15 @@ class Cluster:
         return "yes" if self.phalanx("--timeout 5 send probe hello").returncode == 0 else "no"
 
     def check(self) -> str:
-        result = self.phalanx("check --output json")
+        result = self.phalanx("check")
         return f"{result.returncode}: {verdict(json.loads(result.stdout))}"
 
     def status(self) -> str:
-        result = self.phalanx("cluster status --output json")
+        result = self.phalanx("cluster status")
         return f"{result.returncode}: {verdict(json.loads(result.stdout or '{}').get('health'))}"
 
     def top(self) -> str:
-        result = self.phalanx("top --once --interval 200ms --output json")
+        result = self.phalanx("top --once --interval 200ms")
         return verdict(json.loads(result.stdout or "{}").get("health"))
 
     def console(self) -> str:
@@ -207,10 +186,10 @@ class Cluster:
         return f"{first[1]}: {html.unescape(re.sub('<.*?>', '', first[2])).split('. ')[0]}" if first else "-"
 
     def readyz(self) -> str:
-        return " ".join(str(get(f"http://{host(node)}:7620/readyz", seconds=2)[0] or "-") for node in NODES)
+        return " ".join(str(get(f"http://{self.admin_address(node)}/readyz", seconds=2)[0] or "-") for node in NODES)
 
     def metrics(self) -> str:
-        pages = "".join(get(f"http://{host(node)}:7620/metrics", seconds=2)[1] for node in NODES)
+        pages = "".join(get(f"http://{self.admin_address(node)}/metrics", seconds=2)[1] for node in NODES)
         led = set(re.findall(r'^phalanx_group_leads\{group="(\d+)"\} 1', pages, re.M))
         kinds = set(re.findall(r'^phalanx_conditions\{kind="(\w+)".*\} [1-9]', pages, re.M))
         return " ".join([f"{len(led)} led", *sorted(kinds)])
@@ -246,18 +225,18 @@ def dead(cluster: Cluster, nodes: tuple[int, ...] = (VICTIM,)) -> Iterator[None]
 @contextmanager
 def two_frozen(cluster: Cluster) -> Iterator[None]:
     for node in (2, VICTIM):
-        cluster.nodes[node].send_signal(signal.SIGSTOP)
+        os.kill(cluster.pid(node), signal.SIGSTOP)
     yield
     for node in (2, VICTIM):
-        cluster.nodes[node].send_signal(signal.SIGCONT)
+        os.kill(cluster.pid(node), signal.SIGCONT)
 
 
 @contextmanager
 def partitioned(cluster: Cluster) -> Iterator[None]:
     def routes(verb: str) -> None:
         for node in set(NODES) - {VICTIM}:
-            run(f"ip -n node-{node} route {verb} blackhole {host(VICTIM)}")
-            run(f"ip -n node-{VICTIM} route {verb} blackhole {host(node)}")
+            cluster.ip(node, f"route {verb} blackhole {cluster.host(VICTIM)}")
+            cluster.ip(VICTIM, f"route {verb} blackhole {cluster.host(node)}")
 
     routes("add")
     yield
@@ -317,15 +296,15 @@ def damaged(cluster: Cluster) -> Iterator[None]:
         # all bodies get flipped bits, and the link is slow.
         for path in cluster.disk.glob("data/checkpoint/**/*.values"):
             path.write_bytes(path.read_bytes().replace(b"." * 2000, b"." * 1999 + b"/"))
-        run(f"tc qdisc add dev port-{VICTIM} root tbf rate 8mbit burst 64kb latency 20ms")
+        run(f"tc qdisc add dev {cluster.link(VICTIM)} root tbf rate 8mbit burst 64kb latency 20ms")
     yield
-    run(f"tc qdisc del dev port-{VICTIM} root")
+    run(f"tc qdisc del dev {cluster.link(VICTIM)} root")
 
 
 @contextmanager
 def clock_wrong(cluster: Cluster) -> Iterator[None]:
     cluster.kill(VICTIM)
-    cluster.start(VICTIM, f"LD_PRELOAD={fake_time()}", "FAKETIME=+10m", "FAKETIME_DONT_FAKE_MONOTONIC=1")
+    cluster.start(VICTIM, {"LD_PRELOAD": str(fake_time()), "FAKETIME": "+10m", "FAKETIME_DONT_FAKE_MONOTONIC": "1"})
     yield
     cluster.kill(VICTIM)
     cluster.start(VICTIM)
@@ -407,11 +386,7 @@ def main() -> int:
     if os.geteuid() != 0 or not shutil.which("prometheus") or not fake_time():
         print("root, Prometheus and libfaketime are needed (FAKETIME_LIBRARY may name its file)", file=sys.stderr)
         return 2
-    # The process stays the same, so its id shows that the namespaces are this run's.
-    if os.environ.get("HEALTH_STATES_PID") != str(os.getpid()):
-        inside = {"HEALTH_STATES_PID": str(os.getpid()), "no_proxy": "*"}
-        kept = {name: value for name, value in os.environ.items() if not name.startswith("PHALANX_")}
-        os.execvpe("unshare", ["unshare", "--net", "--mount", sys.executable, "-B", *sys.argv], {**kept, **inside})
+    enter_own_namespaces()
     for ending in (signal.SIGTERM, signal.SIGHUP):
         signal.signal(ending, lambda *_: sys.exit(1))
     with tempfile.TemporaryDirectory() as work, ExitStack() as stack:

@@ -11,13 +11,11 @@ import os
 import shutil
 import subprocess
 import sys
-import tempfile
 import threading
 import time
-from collections.abc import Callable
-from pathlib import Path
+from collections.abc import Callable, Mapping
 
-from phalanx_harness import DEV_PORT_SPACING, free_dev_port, wait_until
+from phalanx_harness import Cluster, wait_until
 
 MIB = 1024 * 1024
 LINE = b"x" * 4095 + b"\n"
@@ -28,41 +26,20 @@ START_SECONDS = 60
 COMMAND_SECONDS = 20
 
 
-class Cluster:
-    """Three nodes with their data in `work`. Unlike those of the harness, they join, so that one can be replaced."""
+class CopyCluster(Cluster):
+    """Three nodes with the default log. Two of them join, so that one can be replaced."""
 
-    def __init__(self, phalanx: str, work: Path) -> None:
-        self.phalanx = phalanx
-        self.work = work
-        self.first_port = free_dev_port()
-        self.nodes: dict[int, subprocess.Popen[bytes]] = {}
+    def __init__(self, phalanx: str) -> None:
+        super().__init__(phalanx, founders=(1,), shards=1, wal="")
 
-    def start(self, node: int) -> None:
-        port = self.first_port + node - 1
-        settings = {
-            "PHALANX_NODE_ID": str(node),
-            "PHALANX_NODE_DATA_DIR": str(self.work / str(node)),
-            "PHALANX_CLUSTER_SHARDS": "1",
-            "PHALANX_CLIENT_LISTEN": f"127.0.0.1:{port}",
-            "PHALANX_PEER_LISTEN": f"127.0.0.1:{port + DEV_PORT_SPACING}",
-            "PHALANX_ADMIN_LISTEN": f"127.0.0.1:{port + 2 * DEV_PORT_SPACING}",
-            "PHALANX_CONSOLE_LISTEN": "off",
-        }
-        join = ["--join", f"127.0.0.1:{self.first_port + DEV_PORT_SPACING}"] if node > 1 else []
-        with open(self.work / f"log-{node}", "a") as log:
-            command = [self.phalanx, "server", "--config", os.devnull, *join]
-            self.nodes[node] = subprocess.Popen(command, env=os.environ | settings, stderr=log)
-
-    def kill(self, node: int) -> None:
-        process = self.nodes.pop(node)
-        process.kill()
-        process.wait()
+    def start(self, node: int, variables: Mapping[str, str] | None = None) -> None:
+        # The harness would drop the caller's settings.
+        super().start(node, {**os.environ, "PHALANX_CONSOLE_LISTEN": "off", **(variables or {})})
 
     def command(self, words: str) -> list[str]:
-        servers = f"127.0.0.1:{self.first_port},127.0.0.1:{self.first_port + 1}"
-        return [self.phalanx, "--servers", servers, "--output", "json", *words.split()]
+        return [str(self.binary), "--servers", ",".join(self.addresses[:2]), "--output", "json", *words.split()]
 
-    def run(self, words: str) -> str:
+    def attempt(self, words: str) -> str:
         """The output of a command; empty if it fails or still waits."""
         try:
             ran = subprocess.run(self.command(words), capture_output=True, text=True, timeout=COMMAND_SECONDS)
@@ -72,7 +49,7 @@ class Cluster:
 
     def is_settled(self) -> bool:
         """Whether three nodes are there, and all replicas vote."""
-        return '"node":3,' in self.run("cluster status") and bool(self.run("cluster status --wait"))
+        return '"node":3,' in self.attempt("cluster status") and bool(self.attempt("cluster status --wait"))
 
     def send(self, bytes_per_second: float, goes_on: Callable[[int], bool]) -> None:
         """Sends messages of 4 KiB for as long as `goes_on` says so of the bytes sent."""
@@ -94,7 +71,7 @@ class Cluster:
         print(f"sends {what}, over {seconds} s: {latencies.format(**figures)}", flush=True)
 
 
-def copy_under_load(cluster: Cluster, shard_bytes: int) -> None:
+def copy_under_load(cluster: CopyCluster, shard_bytes: int) -> None:
     least_seconds = max(3, shard_bytes // COPY_BYTES_PER_SECOND)
     cluster.measure("with two replicas", min(least_seconds, 15))
     measuring = threading.Thread(target=cluster.measure, args=("during the copy", least_seconds))
@@ -106,8 +83,8 @@ def copy_under_load(cluster: Cluster, shard_bytes: int) -> None:
         seconds = time.monotonic() - begun
     finally:
         measuring.join()
-        for node in (1, 2, 3):
-            for line in (cluster.work / f"log-{node}").read_text().splitlines():
+        for node in cluster.nodes:
+            for line in cluster.log(node).read_text().splitlines():
                 if "the rows of a copy were sent" in line or "caught up by a snapshot" in line:
                     print(f"node {node}: {line}")
     limit_seconds = shard_bytes / COPY_BYTES_PER_SECOND
@@ -115,14 +92,14 @@ def copy_under_load(cluster: Cluster, shard_bytes: int) -> None:
     cluster.measure("with three replicas", min(least_seconds, 15))
 
 
-def run(cluster: Cluster, shard_bytes: int, write_bytes_per_second: float) -> None:
-    for node in (1, 2, 3):
+def run(cluster: CopyCluster, shard_bytes: int, write_bytes_per_second: float) -> None:
+    for node in (2, 3):
         cluster.start(node)
     wait_until("the cluster starts", cluster.is_settled, START_SECONDS)
-    wait_until("the queue is created", lambda: cluster.run("queue create backlog"), START_SECONDS)
+    wait_until("the queue is created", lambda: cluster.attempt("queue create backlog"), START_SECONDS)
     cluster.kill(3)
-    shutil.rmtree(cluster.work / "3")
-    wait_until("node 3 may come back", lambda: cluster.run("cluster replace 3"), START_SECONDS)
+    shutil.rmtree(cluster.data(3))
+    wait_until("node 3 may come back", lambda: cluster.attempt("cluster replace 3"), START_SECONDS)
     cluster.send(float("inf"), lambda sent: sent < shard_bytes)
     print(f"the shard has {shard_bytes / 1e6:.0f} MB, and gets {write_bytes_per_second / MIB:g} MiB/s", flush=True)
     is_over = threading.Event()
@@ -142,13 +119,8 @@ def main() -> None:
         raise SystemExit(__doc__)
     megabytes = float(sys.argv[2]) if len(sys.argv) > 2 else 5_000
     mib_per_second = float(sys.argv[3]) if len(sys.argv) > 3 else 8
-    with tempfile.TemporaryDirectory() as work:
-        cluster = Cluster(sys.argv[1], Path(work))
-        try:
-            run(cluster, int(megabytes * 1e6), mib_per_second * MIB)
-        finally:
-            for node in list(cluster.nodes):
-                cluster.kill(node)
+    with CopyCluster(sys.argv[1]) as cluster:
+        run(cluster, int(megabytes * 1e6), mib_per_second * MIB)
 
 
 main()

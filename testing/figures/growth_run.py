@@ -9,19 +9,17 @@ Arguments: the binary, a folder for the nodes' logs, and the sends a second to e
 
 import asyncio
 import json
-import os
-import subprocess
 import sys
-import tempfile
 import time
 from collections import Counter
+from collections.abc import Mapping
 from pathlib import Path
 
 from phalanx import aio
-from phalanx_harness.cluster import clean_environment
+from phalanx_harness.isolated import IsolatedCluster, enter_own_namespaces
 
-FOUNDERS = range(1, 4)
-NODES = range(1, 17)
+FOUNDERS = (1, 2, 3)
+NODES = tuple(range(1, 17))
 ZONES = 3
 #: Queues that are created before the growth, and again after it, for the new shards.
 QUEUES = 16
@@ -29,66 +27,40 @@ QUEUES = 16
 STEP_S_MAX = 120
 
 
-def host(node: int) -> str:
-    return f"10.78.0.{node}"
+class Nodes(IsolatedCluster):
+    """Nodes in three zones, with the default log and number of shards."""
 
-
-def ip(*lines: str, node: int = 0) -> None:
-    inside = ["-netns", f"n{node}"] if node else []
-    subprocess.run(["ip", *inside, "-batch", "-"], input="\n".join(lines) + "\n", text=True, check=True)
-
-
-class Nodes:
-    """Nodes on a bridge without a route out."""
-
-    def __init__(self, binary: str, data: Path, logs: Path) -> None:
-        self.binary = binary
-        self.data = data
+    def __init__(self, binary: str, logs: Path) -> None:
+        super().__init__(binary, nodes=NODES, founders=FOUNDERS, shards=None, wal="")
         self.logs = logs
-        self.running: dict[int, subprocess.Popen[bytes]] = {}
-        subprocess.run(["mount", "-t", "tmpfs", "none", "/run"], check=True)
-        # A bridge without an address of its own takes that of a link, and would change it with the links.
-        ip("link set lo up", "link add hub address 02:00:00:00:00:01 type bridge", "link set hub up")
-        ip(f"addr add {host(254)}/24 dev hub")
+        #: The nodes that should be running.
+        self.running: set[int] = set()
         for node in NODES:
-            ip(f"netns add n{node}", f"link add n{node} master hub type veth peer name eth0 netns n{node}")
-            ip("link set lo up", f"addr add {host(node)}/24 dev eth0", "link set eth0 up", node=node)
-            (logs / f"{node}.log").write_text("")
+            self.log(node).write_text("")
 
-    def start(self, node: int) -> None:
-        keys = {
-            "INSECURE": "true",
-            "NODE_ID": node,
-            "NODE_DATA_DIR": self.data / str(node),
-            "NODE_ZONE": f"zone-{node % ZONES}",
-            "NODE_PREALLOCATE": "false",
-            "CLIENT_LISTEN": f"{host(node)}:7420",
-            "PEER_LISTEN": f"{host(node)}:7520",
-            "PEERS": ",".join(f"{one}={host(one)}:7520/{host(one)}:7420" for one in FOUNDERS),
-            "CLUSTER_JOIN": f"{host(1)}:7520",
-        }
-        environment = clean_environment() | {f"PHALANX_{key}": str(value) for key, value in keys.items()}
-        command = ["nsenter", f"--net=/run/netns/n{node}", self.binary, "server", "--config", "/dev/null"]
-        ip(f"link set n{node} up")
-        with (self.logs / f"{node}.log").open("a") as log:
-            self.running[node] = subprocess.Popen(command, env=environment, stdout=log, stderr=log)
+    def log(self, node: int) -> Path:
+        return self.logs / f"{node}.log"
 
-    def kill(self, nodes: list[int]) -> None:
-        ip(*(f"link set n{node} down" for node in nodes))
+    def start(self, node: int, variables: Mapping[str, str] | None = None) -> None:
+        self.set_links([node], "up")
+        own = {"PHALANX_NODE_ZONE": f"zone-{node % ZONES}", "PHALANX_NODE_PREALLOCATE": "false"}
+        super().start(node, {**own, "PHALANX_CONSOLE_LISTEN": "off", **(variables or {})})
+        self.running.add(node)
+
+    def kill_silently(self, nodes: list[int]) -> None:
+        self.set_links(nodes, "down")
         for node in nodes:
-            self.running[node].kill()
-        for node in nodes:
-            self.running.pop(node).wait()
+            self.kill(node)
+        self.running -= set(nodes)
 
     def leads_once_spread(self) -> list[int]:
         """Waits until nothing moves and leaders are even. Returns how many groups each node leads."""
         until = time.monotonic() + STEP_S_MAX
-        address = f"{host(min(self.running))}:7420"
-        command = [self.binary, "--servers", address, "cluster", "status", "--output", "json"]
+        address = self.addresses[NODES.index(min(self.running))]
         while True:
             time.sleep(1)
-            assert all(one.poll() is None for one in self.running.values()), f"a node has ended: {self.logs}"
-            done = subprocess.run(command, env=clean_environment(), capture_output=True, check=False)
+            assert all(map(self.is_running, self.running)), f"a node has ended: {self.logs}"
+            done = self.run("--servers", address, "cluster", "status")
             assert time.monotonic() < until, f"the cluster has not settled: {done}"
             if done.returncode:
                 continue
@@ -167,10 +139,8 @@ class Load:
 
 
 async def run(nodes: Nodes, rate: float) -> None:
-    for node in FOUNDERS:
-        nodes.start(node)
     nodes.leads_once_spread()
-    addresses = [f"{host(node)}:7420" for node in FOUNDERS]
+    addresses = nodes.addresses[: len(FOUNDERS)]
     async with aio.Client(addresses) as client, asyncio.TaskGroup() as tasks:
         load = Load(client, tasks, rate)
         await load.add_queues("early")
@@ -180,7 +150,7 @@ async def run(nodes: Nodes, rate: float) -> None:
         await load.add_queues("late")
         await load.report("queues are added", nodes)
         zone = [node for node in NODES if node % ZONES == 1]
-        await asyncio.to_thread(nodes.kill, zone)
+        await asyncio.to_thread(nodes.kill_silently, zone)
         await load.report(f"a zone of {len(zone)} is killed", nodes)
         for node in zone:
             await asyncio.to_thread(nodes.start, node)
@@ -189,18 +159,13 @@ async def run(nodes: Nodes, rate: float) -> None:
             task.cancel()
 
 
-def main() -> int:
-    binary, logs, rate, *data = sys.argv[1:]
-    if data and os.getpid() == 1:
-        asyncio.run(run(Nodes(binary, Path(data[0]), Path(logs)), float(rate)))
-        return 0
+def main() -> None:
+    binary, logs, rate = sys.argv[1:]
+    enter_own_namespaces()
     Path(logs).mkdir(parents=True, exist_ok=True)
-    # All nodes and links end with the first process of these namespaces.
-    user = ["--user", "--map-root-user"] if os.geteuid() else []
-    unshare = ["unshare", *user, "--net", "--mount", "--pid", "--fork", "--mount-proc", "--kill-child"]
-    with tempfile.TemporaryDirectory() as folder:
-        return subprocess.call([*unshare, sys.executable, __file__, binary, logs, rate, folder])
+    with Nodes(binary, Path(logs)) as nodes:
+        asyncio.run(run(nodes, float(rate)))
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    main()

@@ -1,7 +1,7 @@
 """What all tests with real clients share: nodes, programs, ports and waiting.
 
 It knows no protocol and imports only the standard library, so it works beside any version of any client.
-`testing/harness/run` starts a script with it. `install`, `rabbitmq` and `watched` are imported by name.
+`testing/harness/run` starts a script with it. `install`, `isolated`, `rabbitmq` and `watched` are imported by name.
 """
 
 from .balancer import Balancer

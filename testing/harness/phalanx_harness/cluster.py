@@ -12,7 +12,7 @@ import sys
 import tempfile
 import time
 import urllib.request
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any, NamedTuple, Self
@@ -52,7 +52,8 @@ class Cluster:
         binary: str | Path,
         *,
         nodes: tuple[int, ...] = NODES,
-        shards: int = SHARDS,
+        founders: tuple[int, ...] | None = None,
+        shards: int | None = SHARDS,
         cluster_config: str = "",
         wal: str = SMALL_WAL,
         gateway: str = "",
@@ -63,7 +64,9 @@ class Cluster:
     ) -> None:
         """`wal` has the sections `[wal]` and `[limits]`; empty, it gives the defaults.
 
-        `cluster_config` has further keys of `[cluster]`.
+        With `founders`, only these nodes create the cluster. Each other one joins it when `start` is called.
+
+        `cluster_config` has further keys of `[cluster]`. If `shards` is `None`, their number follows the nodes.
 
         `gateway` names a section of `[gateway]`, which each node then serves on its `gateway_ports`. With a name
         in `console`, each serves the console on its `console_ports`. `gateway_config` and `console_config` have
@@ -74,6 +77,7 @@ class Cluster:
         """
         self.binary = Path(binary).resolve()
         self.nodes = nodes
+        self.founders = founders
         self.gateway = gateway
         self.first_level = first_level
         self._shards = shards
@@ -97,12 +101,12 @@ class Cluster:
         self.console_ports = dict(zip(self.nodes, free))
         #: Where the other nodes call a node. Set it before the start to put a relay between them.
         self.advertised_peer_ports = dict(self.peer_ports)
-        self.addresses = [f"127.0.0.1:{port}" for port in self.client_ports.values()]
-        self.gateway_addresses = {node: f"127.0.0.1:{port}" for node, port in self.gateway_ports.items()}
+        self.addresses = [f"{self.host(node)}:{port}" for node, port in self.client_ports.items()]
+        self.gateway_addresses = {node: f"{self.host(node)}:{port}" for node, port in self.gateway_ports.items()}
 
     def __enter__(self) -> Self:
         try:
-            for node in self.nodes:
+            for node in self.founders or self.nodes:
                 self.start(node)
             self.wait_ready()
             if self.first_level is not None:
@@ -125,14 +129,14 @@ class Cluster:
                 self.kill(node)
         self._temporary.cleanup()
 
-    def start(self, node: int) -> None:
-        """Starts a node and does not wait until it is ready."""
+    def start(self, node: int, variables: Mapping[str, str] | None = None) -> None:
+        """Starts a node, with these `variables` in its environment, and does not wait until it is ready."""
         config = self.home(node) / "config.toml"
         config.parent.mkdir(exist_ok=True)
         config.write_text(self._config(node))
         # The node ends with its standard input, so it does not outlive a test that is killed.
-        command = [str(self.binary), "server", "--until-stdin-closes", "--config", str(config)]
-        variables = clean_environment()
+        command = [*self._program(node), "server", "--until-stdin-closes", "--config", str(config)]
+        variables = {**clean_environment(), **(variables or {})}
         if self.first_level is not None:
             variables["PHALANX_TEST_FOUNDING_LEVEL"] = str(self.first_level)
         with open(self.log(node), "ab") as log:
@@ -141,8 +145,8 @@ class Cluster:
             )
 
     def wait_ready(self, timeout_s: float = TIMEOUT_S) -> None:
-        """Waits until all nodes are ready."""
-        for node in self.nodes:
+        """Waits until all nodes that have been started are ready."""
+        for node in list(self._processes):
             wait_until(f"node {node} is ready", functools.partial(self._is_ready, node), timeout_s)
 
     def wait_preallocated(self) -> None:
@@ -206,15 +210,25 @@ class Cluster:
             rise.result()
         yield
 
+    def is_running(self, node: int) -> bool:
+        return node in self._processes and self._processes[node].poll() is None
+
     def pid(self, node: int) -> int:
         return self._processes[node].pid
 
     def pids(self) -> list[int]:
         return [self.pid(node) for node in self.nodes]
 
+    def host(self, node: int) -> str:
+        """The IP address on which a node listens."""
+        return "127.0.0.1"
+
     def home(self, node: int) -> Path:
         """The folder with a node's configuration, its log, and its `data`."""
         return self.directory / f"node-{node}"
+
+    def data(self, node: int) -> Path:
+        return self.home(node) / "data"
 
     def log(self, node: int) -> Path:
         return self.home(node) / "log"
@@ -276,7 +290,8 @@ class Cluster:
         assert level == expected, f"the cluster has feature level {level}, not {expected}"
 
     def _get(self, node: int, page: str) -> str:
-        with urllib.request.urlopen(f"http://127.0.0.1:{self.admin_ports[node]}/{page}", timeout=TIMEOUT_S) as response:
+        url = f"http://{self.host(node)}:{self.admin_ports[node]}/{page}"
+        with urllib.request.urlopen(url, timeout=TIMEOUT_S) as response:
             return str(response.read().decode())
 
     def _is_ready(self, node: int) -> bool:
@@ -288,20 +303,30 @@ class Cluster:
             return False
         return True
 
+    def _program(self, node: int) -> list[str]:
+        """The words before the arguments of a node."""
+        return [str(self.binary)]
+
     def _config(self, node: int) -> str:
-        text = f"[node]\nid = {node}\ndata_dir = '{self.home(node) / 'data'}'\n"
-        text += f"[client]\nlisten = '127.0.0.1:{self.client_ports[node]}'\n"
-        text += f"[peer]\nlisten = '127.0.0.1:{self.peer_ports[node]}'\n"
-        text += f"[admin]\nlisten = '127.0.0.1:{self.admin_ports[node]}'\n"
-        text += f"[cluster]\nshards = {self._shards}\n{self._cluster_config}\n"
-        for peer in self.nodes:
-            text += f"[[peers]]\nid = {peer}\npeer = '127.0.0.1:{self.advertised_peer_ports[peer]}'\n"
-            text += f"client = '127.0.0.1:{self.client_ports[peer]}'\n"
+        host = self.host(node)
+        founders = self.founders or self.nodes
+        text = f"[node]\nid = {node}\ndata_dir = '{self.data(node)}'\n"
+        text += f"[client]\nlisten = '{host}:{self.client_ports[node]}'\n"
+        text += f"[peer]\nlisten = '{host}:{self.peer_ports[node]}'\n"
+        text += f"[admin]\nlisten = '{host}:{self.admin_ports[node]}'\n"
+        text += "[cluster]\n" if self._shards is None else f"[cluster]\nshards = {self._shards}\n"
+        if node not in founders:
+            seeds = ",".join(f"{self.host(peer)}:{self.advertised_peer_ports[peer]}" for peer in founders)
+            text += f"join = '{seeds}'\n"
+        text += f"{self._cluster_config}\n"
+        for peer in founders:
+            text += f"[[peers]]\nid = {peer}\npeer = '{self.host(peer)}:{self.advertised_peer_ports[peer]}'\n"
+            text += f"client = '{self.host(peer)}:{self.client_ports[peer]}'\n"
         if self.gateway:
             keys = self._gateway_config.replace("{second_port}", str(self.second_ports[node]))
             keys = keys.replace("{address}", self.gateway_addresses[node])
             text += f"[gateway.{self.gateway}]\nlisten = '{self.gateway_addresses[node]}'\n{keys}\n"
         if self._console:
-            text += f"[console]\nlisten = '127.0.0.1:{self.console_ports[node]}'\nname = '{self._console}'\n"
+            text += f"[console]\nlisten = '{host}:{self.console_ports[node]}'\nname = '{self._console}'\n"
             text += f"{self._console_config}\n"
         return text + self._sections
