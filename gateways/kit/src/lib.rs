@@ -36,6 +36,7 @@
 //! | know an object for each message, without a read each time | [`LookupCache`] | the settings of a queue |
 //! | have all its records in memory, or hear of their changes | [`RecordMirror`] | rules for routing |
 //! | make one call at a time for each of many targets | [`KeyedBatcher`] | appending to logs |
+//! | change a setting, and keep what others have set | [`edit_queue`], [`edit_subscription`] | a new filter |
 //! | do a job on one node only, until another takes over | [`Election`] | coordinating clients |
 //! | store something that older nodes must not meet | [`Callers::features`] | a new kind of record |
 //!
@@ -49,6 +50,7 @@ mod cluster_health;
 pub mod config;
 mod connections;
 pub mod deliver;
+mod edit;
 mod election;
 mod features;
 mod first_bytes;
@@ -83,6 +85,7 @@ pub use access::{Caller, Credentials, LoginError, LoginOrigin, Resource};
 pub use caller::{AccessKey, Callers, Directory, NodeCertificates, OpenDirectory, RESERVED_PREFIX};
 pub use cluster_health::is_cluster_serving;
 pub use connections::{ConnectionGuard, Connections, ConsumerGuard};
+pub use edit::{edit_queue, edit_subscription, has_relayed_dead_letters};
 pub use election::{Election, ElectionState};
 pub use features::Features;
 pub use first_bytes::{FirstBytes, PortState};
