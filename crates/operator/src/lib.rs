@@ -1,5 +1,6 @@
 //! What operators see and do, shared by the console and the command line: stored [`messages`], the health of
-//! a [`cluster`], the [`health_report`] on queues and objects, and the [`books`].
+//! a [`cluster`], the [`health_report`] on queues and objects, and the [`books`]. For partitioned topics, it
+//! has what is made for [`whole_topics`], and the [`replay_check`].
 //!
 //! This crate uses only the public API. It knows neither the server nor any protocol.
 
@@ -8,3 +9,5 @@ pub mod cluster;
 pub mod health_report;
 #[deny(missing_docs)]
 pub mod messages;
+pub mod replay_check;
+pub mod whole_topics;

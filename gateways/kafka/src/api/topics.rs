@@ -11,7 +11,7 @@ use crate::connection::Session;
 use crate::error::Refusal;
 use crate::limits::PARTITIONS_MAX;
 use crate::topics::configs::TopicConfigs;
-use crate::topics::{check_name, is_reserved, partition_names};
+use crate::topics::{BindingsAfter, check_name, is_reserved, partition_names};
 
 pub(crate) async fn create(session: &Session, request: CreateTopicsRequest) -> CreateTopicsResponse {
     let mut response = CreateTopicsResponse::default();
@@ -119,7 +119,7 @@ pub(crate) async fn delete(
             };
             session.topic_for(&DELETE_TOPIC, name, 0, Some("kafka/DeleteTopics")).await?;
             session.gateway.note_deletion(name).await;
-            id = session.gateway.topics.delete(name, (id != 0).then_some(id)).await?;
+            id = session.gateway.topics.delete(name, (id != 0).then_some(id), BindingsAfter::Kept).await?;
             Ok(())
         };
         let (error_code, error_message) = Refusal::split(deleted.await);

@@ -5,6 +5,7 @@ use std::collections::HashMap;
 use phalanx_client::{AccessAction, Extended, Topic};
 use phalanx_gateway::catalog_objects::{OVERLAY_KEY, Overlay, SettingValues};
 use phalanx_gateway::objects::{Change, Definition, Export, Footprint, ObjectError, Spec, Stored};
+use phalanx_operator::whole_topics::KeptBinding;
 use serde_json::{Value as Json, json};
 
 use super::TOPIC;
@@ -50,6 +51,13 @@ pub(super) async fn export(session: &Session) -> Result<Export, ObjectError> {
         export
             .definitions
             .push(topic.log_names().map(Stored::Topic).fold(definition, Definition::with_stored));
+    }
+    let mut kept = KeptBinding::list(&session.gateway.own, None).await?;
+    kept.retain(|one| session.allows(AccessAction::Observe, &partition_name(&one.topic, 0), None));
+    if let [first, others @ ..] = &kept[..] {
+        let names = format!("{} and {} more", first.key(), others.len());
+        let names = if others.is_empty() { first.key() } else { names };
+        export = export.with_left_out(format!("bindings that wait for their deleted topic: {names}"));
     }
     if session.gateway.has_journal().await != Some(false) {
         export = export.with_left_out(
@@ -98,7 +106,6 @@ pub(super) async fn apply(
         }
         Change::Created
     };
-    // Each change of a topic resets its partitions to the settings that its configs imply.
     if !is_dry_run && change != Change::Unchanged {
         let topic = gateway.topics.read(name).await?;
         for partition in spec.overlays.keys() {
@@ -181,11 +188,13 @@ async fn update(
         check_manages(session, &topic.name, partitions, "kafka/AlterConfigs").await?;
     }
     warn_of_unmet(session, &topic.name, &configs).await;
-    session.gateway.topics.change(&topic.name, is_dry_run, edit).await?;
+    let spared = spec.overlays.keys().copied().collect();
+    session.gateway.topics.change_sparing(&topic.name, is_dry_run, &spared, edit).await?;
     Ok(Change::Updated(changed))
 }
 
 /// Applies the file's native settings to one partition. Returns whether the partition differed from the file.
+/// One for which the file has no table keeps what operators have set.
 async fn apply_overlay(
     session: &Session,
     topic: &KafkaTopic,
@@ -199,12 +208,11 @@ async fn apply_overlay(
         Err(error) if is_dry_run && error.is_queue_missing() => return Ok(true),
         info => info?.topic(),
     };
+    let Some(overlay) = spec.overlays.get(&partition) else { return Ok(false) };
     let implied = SettingValues::of(&topic.log_settings());
     let mut settings = implied.clone();
     let mut annotations = log.annotations.clone();
-    if let Some(overlay) = spec.overlays.get(&partition) {
-        overlay.apply_to(&mut settings, &mut annotations, OWN_ANNOTATIONS);
-    }
+    overlay.apply_to(&mut settings, &mut annotations, OWN_ANNOTATIONS);
     let wanted = Overlay::between(&implied, &settings, &annotations, OWN_ANNOTATIONS).to_json();
     let differs = wanted != deviation(&implied, &log);
     if differs && !is_dry_run {

@@ -15,8 +15,8 @@ use crate::api::configs::check_manages;
 use crate::codec::ErrorCode;
 use crate::connection::Session;
 use crate::partitions::{TopicBounds, read_partitions};
-use crate::topics::KafkaTopic;
 use crate::topics::known::KNOWN;
+use crate::topics::{BindingsAfter, KafkaTopic};
 
 /// The configs that are shown even if they have their default values.
 const MAIN_CONFIGS: [&str; 4] = ["cleanup.policy", "max.message.bytes", "retention.bytes", "retention.ms"];
@@ -87,7 +87,7 @@ pub(super) async fn delete(
     }
     if !is_preview {
         session.gateway.note_deletion(&id.name).await;
-        session.gateway.topics.delete(&id.name, Some(topic.uuid)).await?;
+        session.gateway.topics.delete(&id.name, Some(topic.uuid), BindingsAfter::Ended).await?;
         return Ok(Outcome::new(format!("Topic {} is deleted.", id.name)));
     }
     let records = TopicFigures::read(session, &[Arc::clone(&topic)]).await[0].record_count();

@@ -136,7 +136,21 @@ impl ShareStore {
         let admin = self.own.admin();
         let current = admin.extended().subscription(&self.topic, SUBSCRIPTION).await?;
         if current.settings.max_deliveries != Some(count_max) {
-            admin.update_subscription(&self.topic, SUBSCRIPTION, settings(count_max), None).await?;
+            let mut settings = current.settings();
+            settings.max_deliveries = Some(count_max);
+            let version = Some(current.version);
+            match admin
+                .extended()
+                .update_subscription(&self.topic, SUBSCRIPTION, settings, None, version)
+                .await
+            {
+                Err(Error::VersionMismatch { .. }) => {
+                    return Err(Error::Unavailable {
+                        message: format!("{} was changed concurrently", self.queue),
+                    });
+                }
+                outcome => drop(outcome?),
+            }
         }
         Ok(())
     }

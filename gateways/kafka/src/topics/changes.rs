@@ -1,27 +1,22 @@
 //! Creates, changes and deletes topics.
 //!
 //! A change first writes the desired state to the topic's record, and then reconciles the partitions. Each
-//! step is idempotent, so any gateway can finish what another has started. Partitions carry the id of their
-//! topic, so a delayed step for a deleted topic does not touch a new topic of the same name.
+//! step is idempotent, so any gateway can finish what another has started.
 
-use std::ops::Range;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use futures::{StreamExt as _, TryStreamExt as _, stream};
-use phalanx_client::{Annotations, Error};
+use phalanx_client::Error;
 use phalanx_levels::Feature;
 
 use super::configs::TopicConfigs;
-use super::{KIND, KafkaTopic, TopicRow, Topics, partition_name, uuid_of};
+use super::pending::PendingSettings;
+use super::{BindingsAfter, KIND, KafkaTopic, TopicRow, Topics, uuid_of};
 use crate::codec::{ErrorCode, Uuid};
-use crate::declarations;
-use crate::error::{Refusal, ok_if_missing};
-use crate::limits::CALLS_PER_REQUEST_MAX;
+use crate::error::Refusal;
 
-/// The annotation of a partition that holds the id of its topic.
-pub const TOPIC_ID_ANNOTATION: &str = "kafka.topic-id";
 /// Maximum attempts to change a topic that others change concurrently.
-const ATTEMPTS_MAX: usize = 8;
+const ATTEMPTS_MAX: usize = 16;
 
 impl Topics {
     pub(crate) async fn create(
@@ -45,7 +40,7 @@ impl Topics {
         if level == 0 {
             configs.check_older_nodes()?;
         }
-        let row = TopicRow { id, partitions, ready: 0, configs, changing: true, deleting: false, level };
+        let row = TopicRow { id, partitions, configs, changing: true, level, ..TopicRow::default() };
         let version = self.put_row(name, &row, 0).await?.ok_or_else(exists)?;
         self.finish_change(name, row, version).await.map(|()| uuid_of(name, id))
     }
@@ -58,6 +53,17 @@ impl Topics {
         only_validates: bool,
         edit: impl Fn(&mut i32, &mut TopicConfigs) -> Result<(), Refusal>,
     ) -> Result<(), Refusal> {
+        self.change_sparing(name, only_validates, &BTreeSet::new(), edit).await
+    }
+
+    /// Like [`Self::change`], but leaves the settings of the `spared` partitions to the caller.
+    pub(crate) async fn change_sparing(
+        &self,
+        name: &str,
+        only_validates: bool,
+        spared: &BTreeSet<i32>,
+        edit: impl Fn(&mut i32, &mut TopicConfigs) -> Result<(), Refusal>,
+    ) -> Result<(), Refusal> {
         for _ in 0..ATTEMPTS_MAX {
             let Some((mut row, version)) = self.read_row(name).await?.filter(|(row, _)| !row.deleting) else {
                 self.read(name).await?;
@@ -65,9 +71,17 @@ impl Topics {
                     "this topic was not created through Kafka: change it with `phalanx topic update`";
                 return Err(Refusal::new(ErrorCode::PolicyViolation, advice));
             };
-            let before = row.configs.clone();
+            // What a change writes follows from the row before it, so the partitions must match that row.
+            if row.changing && !only_validates {
+                match self.finish_change(name, row, version).await {
+                    // That change was rolled back, which is no reason to refuse this one.
+                    Ok(()) | Err(Refusal { code: ErrorCode::PolicyViolation, .. }) => continue,
+                    Err(refusal) => return Err(refusal),
+                }
+            }
+            let before = row.clone();
             edit(&mut row.partitions, &mut row.configs)?;
-            row.configs.check_together(&before)?;
+            row.configs.check_together(&before.configs)?;
             self.fit_level(&mut row.configs)?;
             row.changing = true;
             row.level = row.level.max(self.row_level());
@@ -77,6 +91,9 @@ impl Topics {
             if only_validates {
                 return Ok(());
             }
+            let mut pending = PendingSettings::between(&before, &row, spared);
+            pending.is_unstored = !self.features.has(Feature::Declarations);
+            row.pending = Some(pending);
             if let Some(version) = self.put_row(name, &row, version).await? {
                 return self.finish_change(name, row, version).await;
             }
@@ -95,7 +112,12 @@ impl Topics {
     }
 
     /// Deletes a topic and returns its id. With `only_id`, a later topic of the same name is not deleted.
-    pub(crate) async fn delete(&self, name: &str, only_id: Option<Uuid>) -> Result<Uuid, Refusal> {
+    pub(crate) async fn delete(
+        &self,
+        name: &str,
+        only_id: Option<Uuid>,
+        bindings: BindingsAfter,
+    ) -> Result<Uuid, Refusal> {
         let check =
             |id| if only_id.is_none_or(|only| only == id) { Ok(id) } else { Err(ErrorCode::UnknownTopicId) };
         for _ in 0..ATTEMPTS_MAX {
@@ -106,6 +128,9 @@ impl Topics {
                 return Ok(id);
             };
             let id = check(uuid_of(name, row.id))?;
+            if !row.deleting {
+                Box::pin(self.keep_bindings(name, (&row, version), bindings)).await?;
+            }
             let row = TopicRow { deleting: true, ..row };
             if let Some(version) = self.put_row(name, &row, version).await? {
                 self.finish_deletion(name, &row, version).await?;
@@ -133,8 +158,11 @@ impl Topics {
 
     async fn finish_change(&self, name: &str, mut row: TopicRow, mut version: u64) -> Result<(), Refusal> {
         for _ in 0..ATTEMPTS_MAX {
-            let made =
-                for_each_partition(0..row.partitions, |index| self.make_partition(name, index, &row)).await;
+            let mut made = Box::pin(self.update_partitions(name, &row, version)).await;
+            if made.is_ok() {
+                row.pending = None;
+                made = Box::pin(self.add_partitions(name, &row)).await;
+            }
             let done = TopicRow { ready: row.partitions, changing: false, ..row.clone() };
             match made {
                 Ok(()) if !row.changing || self.put_row(name, &done, version).await?.is_some() => {
@@ -160,7 +188,8 @@ impl Topics {
         Err(contended())
     }
 
-    /// Rolls back a change whose partitions cannot all be created, for example because of a quota.
+    /// Rolls back a change whose partitions cannot all be created, for example because of a quota. Its configs
+    /// stay, and the next change writes the settings that are still pending.
     async fn give_up(&self, name: &str, row: &TopicRow, version: u64) -> Result<(), Error> {
         let is_new = row.ready == 0;
         let partitions = if is_new { row.partitions } else { row.ready };
@@ -172,62 +201,12 @@ impl Topics {
         }
     }
 
-    async fn make_partition(&self, name: &str, index: i32, row: &TopicRow) -> Result<(), Error> {
-        let admin = self.own.admin().declaring(declarations::partition());
-        let log = partition_name(name, index);
-        let settings = row.configs.settings(row.level);
-        let annotations = Annotations::from([(TOPIC_ID_ANNOTATION.to_owned(), row.id.to_string().into())]);
-        let taken = match admin.extended().create_topic(&log, "", settings.clone(), annotations.clone()).await
-        {
-            Err(taken @ Error::AlreadyExists { .. }) => taken,
-            outcome => return outcome.map(drop),
-        };
-        match self.ids_of(&log).await? {
-            Some((id, uid)) if id == row.id => {
-                admin.only_uid(uid).extended().update_topic(&log, settings, None, None).await.map(drop)
-            }
-            // A leftover from a delayed step for an earlier topic of this name.
-            Some((_, uid)) if self.read_row(name).await?.is_some_and(|(now, _)| now.id == row.id) => {
-                ok_if_missing(admin.only_uid(uid).delete_topic(&log).await)?;
-                admin.extended().create_topic(&log, "", settings, annotations).await.map(drop)
-            }
-            _ => Err(taken),
-        }
-    }
-
     async fn finish_deletion(&self, name: &str, row: &TopicRow, version: u64) -> Result<(), Error> {
         self.delete_partitions(name, row, 0).await?;
         match self.own.records().delete(KIND, name, Some(version)).await {
             Err(Error::VersionMismatch { .. }) => Ok(()),
             outcome => outcome,
         }
-    }
-
-    async fn delete_partitions(&self, name: &str, row: &TopicRow, from: i32) -> Result<(), Error> {
-        let delete = |index| async move {
-            let log = partition_name(name, index);
-            let Some((_, uid)) = self.ids_of(&log).await?.filter(|(id, _)| *id == row.id) else {
-                return Ok(());
-            };
-            ok_if_missing(self.own.admin().only_uid(uid).delete_topic(&log).await)
-        };
-        for_each_partition(from..row.partitions, delete).await
-    }
-
-    /// The id of the topic that a partition belongs to, and the uid of the partition.
-    async fn ids_of(&self, log: &str) -> Result<Option<(u64, u64)>, Error> {
-        let partition = match self.own.admin().topic_info(log).await {
-            Ok(info) => info.topic,
-            Err(error) if error.is_queue_missing() || matches!(error, Error::Invalid { .. }) => {
-                return Ok(None);
-            }
-            Err(error) => return Err(error),
-        };
-        let id = partition
-            .annotations
-            .get(TOPIC_ID_ANNOTATION)
-            .and_then(|id| str::from_utf8(id).ok()?.parse().ok());
-        Ok(id.map(|id| (id, partition.uid)))
     }
 
     /// Writes a row if it still has `version`, and returns the new version. `None` on a version conflict.
@@ -245,13 +224,6 @@ impl Topics {
             outcome => outcome.map(Some),
         }
     }
-}
-
-async fn for_each_partition<F>(indexes: Range<i32>, step: impl Fn(i32) -> F) -> Result<(), Error>
-where
-    F: Future<Output = Result<(), Error>>,
-{
-    stream::iter(indexes).map(Ok).try_for_each_concurrent(CALLS_PER_REQUEST_MAX, step).await
 }
 
 fn contended() -> Refusal {

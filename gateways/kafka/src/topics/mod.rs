@@ -7,10 +7,14 @@
 mod cache;
 mod changes;
 pub(crate) mod configs;
+mod coverage;
 pub(crate) mod defaults;
 mod ids;
+mod kept_bindings;
 pub(crate) mod known;
+mod partition;
 pub(crate) mod pattern;
+mod pending;
 mod retention;
 mod upkeep;
 
@@ -25,9 +29,11 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use self::cache::TopicCache;
-pub use self::changes::TOPIC_ID_ANNOTATION;
 use self::configs::TopicConfigs;
 pub(crate) use self::ids::{hash, uuid_of};
+pub(crate) use self::kept_bindings::BindingsAfter;
+pub use self::partition::TOPIC_ID_ANNOTATION;
+use self::pending::PendingSettings;
 use crate::codec::{ErrorCode, Uuid};
 use crate::error::Refusal;
 
@@ -54,6 +60,10 @@ pub(crate) struct TopicRow {
     /// The feature level that the partitions' settings were computed for, or 0 below level 9.
     #[serde(skip_serializing_if = "is_zero")]
     pub(crate) level: u32,
+    /// What the unfinished change writes to the partitions that are ready. `None` if there is no such change, or
+    /// its gateway has not stored this.
+    #[serde(skip_serializing_if = "is_not_stored")]
+    pending: Option<PendingSettings>,
 }
 
 #[derive(Debug)]
@@ -262,6 +272,11 @@ pub(crate) fn check_name(name: &str) -> Result<(), Refusal> {
 /// name.
 pub(crate) fn is_reserved(name: &str) -> bool {
     ["__consumer_offsets", "__transaction_state", "__share_group_state", "__cluster_metadata"].contains(&name)
+}
+
+#[allow(clippy::ref_option, reason = "serde passes the field")]
+fn is_not_stored(pending: &Option<PendingSettings>) -> bool {
+    pending.as_ref().is_none_or(|pending| pending.is_unstored)
 }
 
 fn is_zero(number: &u32) -> bool {

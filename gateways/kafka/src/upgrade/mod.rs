@@ -2,6 +2,7 @@
 
 mod barrier;
 mod dormant;
+mod first_release;
 pub(crate) mod stage;
 
 pub(crate) use self::barrier::{Barrier, StagedTransactions};

@@ -163,6 +163,12 @@ impl TestClient {
             .remove(0)
     }
 
+    /// Raises the number of partitions of `t`.
+    pub async fn grow(&mut self, count: i32) -> ErrorCode {
+        let topics = vec![CreatePartitionsTopic { name: "t".into(), count, assignments: None }];
+        self.call(CreatePartitionsRequest { topics, ..Default::default() }).await.results[0].error_code
+    }
+
     /// Deletes `t`, and creates it again.
     pub async fn recreate(&mut self) {
         let deleted =
