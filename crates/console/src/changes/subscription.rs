@@ -2,6 +2,7 @@
 
 use maud::html;
 use phalanx_formats::parse;
+use phalanx_operator::replay_check::ReplayCheck;
 
 use super::{Confirmation, Done, check_name_field, name_field, text_field};
 use crate::html::text::{Visible, messages, thousands};
@@ -61,6 +62,8 @@ pub async fn seek(request: &PageRequest) -> PageResult<Done> {
     if message_count(&request.admin.queue_info(queue).await?) > 0 {
         check_name_field(request, queue)?;
     }
+    let mut replay = ReplayCheck::new(&request.client, request.protocols(), Some(&place));
+    replay.check_seek(topic, own_name).await?;
     let sequence = request.admin.seek_subscription(topic, own_name, place).await?;
     let notice = html! { (name(queue)) " goes on at message " (thousands(sequence)) "." };
     Ok(Done::new(notice, request.link_to("topic", topic)))

@@ -1,6 +1,7 @@
 //! `phalanx apply`: reconciles namespaces with a file of definitions.
 
 mod footprints;
+mod later_partitions;
 mod namespace_plan;
 mod native_steps;
 mod object_steps;
@@ -109,7 +110,11 @@ async fn plan(
     for part in file.parts() {
         let namespace = namespace.or(part.namespace.as_ref());
         let client = namespace.map_or_else(|| client.clone(), |name| client.in_namespace(name));
-        plans.push(Box::pin(NamespacePlan::of(client, part, prune)).await?);
+        let extended = Box::pin(later_partitions::extended(&client, part)).await?;
+        let part = extended.as_ref().unwrap_or(part);
+        let mut plan = Box::pin(NamespacePlan::of(client, part, prune)).await?;
+        later_partitions::prune_copies(part, &plan.existing, &mut plan.native.steps);
+        plans.push(plan);
     }
     Ok(plans)
 }

@@ -1,9 +1,14 @@
 //! `phalanx binding`: forwards messages from a topic to a queue or another topic.
 
-use phalanx_client::{Binding, BindingInfo, Client, Conditions, Error};
+use phalanx_client::{Admin, Binding, BindingInfo, Client, Conditions, Error};
+use phalanx_host::PROTOCOLS;
+use phalanx_operator::replay_check::ReplayCheck;
+use phalanx_operator::whole_topics::{Coverage, KeptBinding};
 use serde::Serialize;
 
-use super::partitioned::PartitionedTopic;
+use super::partitioned::{
+    PartitionedTopic, annotations_to_create, annotations_to_widen, has_child, split_name,
+};
 use crate::annotations::{self, DeclaredAnnotations};
 use crate::args::{BindingCommand, CommonArgs, ConditionArgs, OutputFormat};
 use crate::command::queue::confirm;
@@ -11,8 +16,11 @@ use crate::command::{connect, departures, object, with_hint_if_missing};
 use crate::terminal::messages::print;
 use crate::terminal::output::{Failure, Outcome, duration, millis, pairs, show, table, thousands};
 
+/// The state of a binding whose whole topic was deleted, and may be created again.
+const AWAITS_TOPIC: &str = "awaits-topic";
+
 /// A binding, as `--output json` shows it.
-#[derive(Serialize)]
+#[derive(Default, Serialize)]
 struct BindingJson {
     namespace: String,
     topic: String,
@@ -45,10 +53,24 @@ struct InfoJson {
 pub async fn run(mut command: BindingCommand, common: &CommonArgs) -> Outcome {
     let client = connect(common).await?;
     let admin = client.admin();
-    let Some(whole) = PartitionedTopic::find_unless_native(&admin, topic_of(&mut command)).await? else {
-        return run_in_topic(&client, command, common).await;
+    let topic = topic_of(&mut command).clone();
+    let from = if let BindingCommand::Create { from, .. } = &command { from.as_ref() } else { None };
+    let mut replay = ReplayCheck::new(&client, PROTOCOLS, from);
+    let failure = admin.list_bindings(&topic).await.err().filter(|_| !topic.is_empty());
+    let is_native = failure.is_none();
+    let Some(mut whole) = PartitionedTopic::find_after(&admin, &topic, failure).await? else {
+        // Whoever may not read the gateways' records gets the usual response.
+        if !is_native
+            && let Ok(kept) = KeptBinding::list(&client, Some(&topic)).await
+            && !kept.is_empty()
+        {
+            return run_without_topic(&client, command, &kept, common).await;
+        }
+        let is_new = matches!(command, BindingCommand::Create { .. });
+        let coverage = (is_new && is_only_partition(&admin, &topic).await?).then_some(Coverage::OnePartition);
+        return run_in_topic(&client, command, coverage, &mut replay, common).await;
     };
-    match &mut command {
+    let existing = match &mut command {
         BindingCommand::List { topic } => {
             let mut all = Vec::new();
             for (_, log) in &whole.partitions {
@@ -56,23 +78,61 @@ pub async fn run(mut command: BindingCommand, common: &CommonArgs) -> Outcome {
             }
             return list(topic, &all, common.output);
         }
-        BindingCommand::Create { from, .. } => whole.check_place(from.as_ref())?,
+        BindingCommand::Create { from, name, .. } => {
+            whole.check_place(from.as_ref())?;
+            whole.check_replays(&admin, &mut replay, Some(name)).await?;
+            None
+        }
         BindingCommand::Delete { name, yes, .. } => {
             confirm(*yes, &format!("{whole}. Delete binding {name} of each with all that waits in it?"))?;
             *yes = true;
+            Some(name.clone())
         }
-        BindingCommand::Info { .. } | BindingCommand::Update { .. } => {}
-    }
+        BindingCommand::Info { name, .. } | BindingCommand::Update { name, .. } => Some(name.clone()),
+    };
     let run_in_partition = async |log: &str| {
         let mut command = command.clone();
         log.clone_into(topic_of(&mut command));
-        run_in_topic(&client, command, common).await
+        run_in_topic(&client, command, Some(Coverage::WholeTopic), &mut replay, common).await
     };
-    whole.for_each(run_in_partition).await?;
-    if matches!(command, BindingCommand::Create { .. }) {
-        whole.note_later_partitions();
+    whole.for_each(&admin, existing.as_deref(), run_in_partition).await
+}
+
+/// Whether a binding of this topic would look like one that an earlier release made for a whole topic.
+async fn is_only_partition(admin: &Admin, topic: &str) -> Result<bool, Error> {
+    let Some((whole, 0)) = split_name(topic) else { return Ok(false) };
+    Ok(PartitionedTopic::find(admin, whole).await?.is_some_and(|whole| whole.partitions.len() == 1))
+}
+
+/// Runs a command on the bindings that wait for a deleted topic.
+async fn run_without_topic(
+    client: &Client,
+    command: BindingCommand,
+    kept: &[KeptBinding],
+    common: &CommonArgs,
+) -> Outcome {
+    let named = |name: &str| kept.iter().find(|one| one.name == name);
+    match command {
+        BindingCommand::List { topic } => {
+            let rows: Vec<_> = kept.iter().map(|one| kept_json(client.namespace(), one)).collect();
+            show(common.output, &rows, || bindings_table(&topic, &rows))
+        }
+        BindingCommand::Delete { topic, name, yes } if named(&name).is_some() => {
+            confirm(yes, &format!("Delete binding {name}, which waits for a new topic {topic}?"))?;
+            if let Some(one) = named(&name) {
+                one.delete(client).await?;
+            }
+            let document = serde_json::json!({ "deleted": name, "topic": topic });
+            show(common.output, &document, || format!("binding {name} of topic {topic} is deleted"))
+        }
+        mut other => {
+            let topic = topic_of(&mut other);
+            Err(Failure::new(format!(
+                "topic {topic} was deleted, and its bindings wait for the next topic of that name: \
+                 `phalanx binding list {topic}` shows them, and `phalanx binding delete` ends them"
+            )))
+        }
     }
-    Ok(())
 }
 
 fn topic_of(command: &mut BindingCommand) -> &mut String {
@@ -85,13 +145,31 @@ fn topic_of(command: &mut BindingCommand) -> &mut String {
     topic
 }
 
-async fn run_in_topic(client: &Client, command: BindingCommand, common: &CommonArgs) -> Outcome {
+async fn run_in_topic(
+    client: &Client,
+    command: BindingCommand,
+    coverage: Option<Coverage>,
+    replay: &mut ReplayCheck,
+    common: &CommonArgs,
+) -> Outcome {
     let admin = client.admin();
     match command {
         BindingCommand::Create { topic, name, to, from, conditions, annotations } => {
             let conditions = merge(Conditions::default(), conditions);
-            let annotations = annotations.for_new();
-            let made = admin.create_binding_with(&topic, &name, &to, conditions, from, annotations).await?;
+            let existing = match coverage {
+                Some(_) => admin.list_bindings(&topic).await?.into_iter().find(|one| one.name == name),
+                None => None,
+            };
+            let existing = existing.as_ref().map(|one| &one.annotations);
+            let annotations = annotations_to_create(annotations.for_new(), coverage, existing);
+            let replays = from.is_some() && !has_child(&admin, &topic, Some(&name)).await?;
+            let create = admin.create_binding_with(&topic, &name, &to, conditions, from, annotations);
+            let mut made = if replays { replay.guard(&topic, create).await? } else { create.await? };
+            if let wider @ Some(_) = annotations_to_widen(coverage, &made.annotations) {
+                made = admin
+                    .update_binding_with(&topic, &name, made.conditions, wider, Some(made.version))
+                    .await?;
+            }
             show(common.output, &json(&made), || {
                 format!("binding {name} carries from topic {topic} to {}", made.target)
             })
@@ -144,17 +222,17 @@ fn list(topic: &str, all: &[Binding], output: OutputFormat) -> Outcome {
         if all.is_empty() {
             return format!("no bindings; `phalanx binding create {topic} NAME --to QUEUE` makes one");
         }
-        bindings_table(topic, all)
+        bindings_table(topic, &rows)
     })
 }
 
-fn bindings_table(topic: &str, all: &[Binding]) -> String {
-    let row = |one: &Binding| {
+fn bindings_table(topic: &str, all: &[BindingJson]) -> String {
+    let row = |one: &BindingJson| {
         vec![
             if one.topic == topic { one.name.clone() } else { format!("{}/{}", one.topic, one.name) },
             one.target.clone(),
-            or_all(&one.conditions.pattern),
-            or_all(&one.conditions.filter),
+            or_all(&one.pattern),
+            or_all(&one.filter),
             one.state.clone(),
         ]
     };
@@ -185,6 +263,20 @@ fn info(info: &BindingInfo, output: OutputFormat) -> Outcome {
         ]);
         [vec![text], annotations::describe(&binding.annotations)].concat().join("\n")
     })
+}
+
+fn kept_json(namespace: &str, one: &KeptBinding) -> BindingJson {
+    BindingJson {
+        namespace: namespace.to_owned(),
+        topic: one.topic.clone(),
+        name: one.name.clone(),
+        target: one.target.clone(),
+        state: AWAITS_TOPIC.to_owned(),
+        pattern: one.conditions.pattern.clone(),
+        filter: one.conditions.filter.clone(),
+        annotations: DeclaredAnnotations(one.annotations.clone()),
+        ..BindingJson::default()
+    }
 }
 
 fn json(one: &Binding) -> BindingJson {

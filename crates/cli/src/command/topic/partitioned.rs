@@ -2,15 +2,21 @@
 //! topic, even while the gateway is off. A native topic of the same name takes precedence.
 
 use std::fmt;
+use std::time::Duration;
 
-use phalanx_client::{Admin, Error, Place};
+use phalanx_client::{Admin, Annotations, Error, Place};
 use phalanx_gateway::PART_MARK;
 use phalanx_gateway::objects::{Role, Section, Stored};
 use phalanx_host::PROTOCOLS;
+use phalanx_operator::replay_check::ReplayCheck;
+use phalanx_operator::whole_topics::Coverage;
 
 use crate::args::CommonArgs;
 use crate::command::connect;
 use crate::terminal::output::{self, Failure, Outcome};
+
+/// Pause between two looks for an added partition.
+const GROWTH_PAUSE: Duration = Duration::from_secs(1);
 
 /// A gateway's topic with at least one partition.
 pub(super) struct PartitionedTopic {
@@ -33,12 +39,9 @@ impl PartitionedTopic {
                 return Ok(None);
             }
             if let Some((_, number)) = split_name(&topic.name).filter(|(whole, _)| *whole == name)
-                && let Some((protocol, owner)) =
-                    PROTOCOLS.owner_of(&Stored::Topic(topic.name.clone()), &topic.annotations)
-                && matches!(owner.role, Role::Part(_))
-                && protocol.kind(owner.kind).is_some_and(|kind| kind.section == Section::Topics)
+                && let Some(system) = system_of_partition(&topic.name, &topic.annotations)
             {
-                found.system = protocol.system;
+                found.system = system;
                 found.partitions.push((number, topic.name));
             }
         }
@@ -82,12 +85,44 @@ impl PartitionedTopic {
         }
     }
 
-    /// Runs `step` on each partition. It continues after a failure, because partitions that were added later
-    /// lack the subscriptions of the others.
-    pub(super) async fn for_each(&self, step: impl AsyncFn(&str) -> Outcome) -> Outcome {
+    /// Fails if a replay would meet packed batches in a partition that lacks the binding or subscription `new`.
+    /// Call it before the first partition is changed.
+    pub(super) async fn check_replays(
+        &self,
+        admin: &Admin,
+        check: &mut ReplayCheck,
+        new: Option<&str>,
+    ) -> Outcome {
+        for (_, log) in &self.partitions {
+            if let Err(error) = check.check(log).await
+                && !has_child(admin, log, new).await?
+            {
+                return Err(error.into());
+            }
+        }
+        Ok(())
+    }
+
+    /// Runs `step` on each partition, and continues after a failure.
+    ///
+    /// It also runs on the partitions that are added meanwhile, since their gateway may have copied from the
+    /// others too early. With `existing`, it skips those to which that has not been copied yet.
+    pub(super) async fn for_each(
+        &mut self,
+        admin: &Admin,
+        existing: Option<&str>,
+        mut step: impl AsyncFnMut(&str) -> Outcome,
+    ) -> Outcome {
         let mut failed_count = 0;
         let mut exit_code = 0;
-        for (_, topic) in &self.partitions {
+        let listed_count = self.partitions.len();
+        let mut done_count = 0;
+        while done_count < self.partitions.len() || self.find_added(admin).await? {
+            let (_, topic) = &self.partitions[done_count];
+            done_count += 1;
+            if done_count > listed_count && existing.is_some() && !has_child(admin, topic, existing).await? {
+                continue;
+            }
             if let Err(failure) = step(topic).await {
                 output::note(&format!("phalanx: {topic}: {}", failure.message));
                 failed_count += 1;
@@ -100,8 +135,30 @@ impl PartitionedTopic {
         Err(Failure { exit_code, ..Failure::new(format!("{self}, and this failed in {failed_count}")) })
     }
 
-    pub(super) fn note_later_partitions(&self) {
-        output::note(&format!("phalanx: {self}; repeat this with --from earliest when it gets more"));
+    /// Waits until the topic has one more partition, and returns its number and its native topic.
+    pub(super) async fn next_partition(&mut self, admin: &Admin) -> (u32, String) {
+        loop {
+            // The caller goes on reading the others, and so notices a lasting failure.
+            if let Ok(true) = self.find_added(admin).await {
+                return self.partitions[self.partitions.len() - 1].clone();
+            }
+            tokio::time::sleep(GROWTH_PAUSE).await;
+        }
+    }
+
+    /// Adds the partition after the last one, if there is one by now.
+    async fn find_added(&mut self, admin: &Admin) -> Result<bool, Error> {
+        let number = self.partitions.last().map_or(0, |(number, _)| number + 1);
+        let log = format!("{}{PART_MARK}{number}", self.name);
+        let annotations = match admin.topic_info(&log).await {
+            Err(Error::QueueNotFound { .. } | Error::Invalid { .. } | Error::Denied { .. }) => {
+                return Ok(false);
+            }
+            info => info?.topic.annotations,
+        };
+        let is_partition = system_of_partition(&log, &annotations).is_some();
+        self.partitions.extend(is_partition.then_some((number, log)));
+        Ok(is_partition)
     }
 }
 
@@ -113,9 +170,49 @@ impl fmt::Display for PartitionedTopic {
 }
 
 /// The name of the whole and the number, if a topic is named like a partition.
-pub(super) fn split_name(topic: &str) -> Option<(&str, u32)> {
+pub fn split_name(topic: &str) -> Option<(&str, u32)> {
     let (whole, number) = topic.rsplit_once(PART_MARK)?;
     Some((whole, number.parse().ok()?))
+}
+
+/// The system whose topic has this partition. `None` for any other topic.
+pub fn system_of_partition(topic: &str, annotations: &Annotations) -> Option<&'static str> {
+    let (protocol, owner) = PROTOCOLS.owner_of(&Stored::Topic(topic.to_owned()), annotations)?;
+    let is_of_topic = protocol.kind(owner.kind).is_some_and(|kind| kind.section == Section::Topics);
+    (is_of_topic && matches!(owner.role, Role::Part(_))).then_some(protocol.system)
+}
+
+/// Whether a topic has a binding or subscription of this name.
+pub(super) async fn has_child(admin: &Admin, topic: &str, name: Option<&str>) -> Result<bool, Error> {
+    let Some(name) = name else { return Ok(false) };
+    match admin.kind_of(&format!("{topic}/{name}")).await {
+        Err(Error::QueueNotFound { .. } | Error::Invalid { .. } | Error::Denied { .. }) => Ok(false),
+        found => found.map(|_| true),
+    }
+}
+
+/// The annotations with which `create` makes a binding or subscription, or finds the `existing` one again.
+pub(super) fn annotations_to_create(
+    given: Annotations,
+    coverage: Option<Coverage>,
+    existing: Option<&Annotations>,
+) -> Annotations {
+    let coverage = match existing {
+        None => coverage,
+        // A creation without annotations accepts any.
+        Some(existing) => Coverage::of(existing).filter(|_| !given.is_empty()),
+    };
+    match coverage {
+        Some(coverage) => coverage.added_to(given),
+        None => given,
+    }
+}
+
+/// The annotations that make an existing binding or subscription one of the whole topic, if it is not yet.
+pub(super) fn annotations_to_widen(coverage: Option<Coverage>, current: &Annotations) -> Option<Annotations> {
+    let whole =
+        coverage.filter(|wanted| *wanted == Coverage::WholeTopic && Coverage::of(current) != coverage)?;
+    Some(whole.added_to(current.clone()))
 }
 
 /// Fails if a partitioned topic already has this name.
@@ -128,7 +225,7 @@ pub(super) async fn check_name_is_free(admin: &Admin, name: &str) -> Outcome {
     }
 }
 
-/// Fails for a partitioned topic, because its gateway would overwrite native settings.
+/// Fails for a partitioned topic, because its settings follow from those that its clients give it.
 pub(super) async fn check_has_native_settings(admin: &Admin, name: &str) -> Outcome {
     match PartitionedTopic::find_unless_native(admin, name).await? {
         Some(topic) => Err(Failure::new(format!(

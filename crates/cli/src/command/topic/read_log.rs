@@ -20,11 +20,12 @@ const FOLLOW_PAUSE: Duration = Duration::from_millis(250);
 /// Runs `phalanx topic read`.
 pub async fn run(client: &Client, args: ReadArgs, common: &CommonArgs) -> Outcome {
     let output_format = if args.json { OutputFormat::Json } else { common.output };
-    let logs = match find_partitioned(client, &args.name).await? {
+    let whole = find_partitioned(client, &args.name).await?;
+    let logs = match &whole {
         Some(topic) if args.from > 0 => {
             return Err(Failure::new(format!("{topic}: start with --offset or --since")));
         }
-        Some(topic) => topic.partitions.into_iter().map(|(number, log)| (Some(number), log)).collect(),
+        Some(topic) => topic.partitions.iter().map(|(number, log)| (Some(*number), log.clone())).collect(),
         None => {
             let partition = partition_number(&client.admin(), &args.name).await;
             if args.from > 0 || partition.is_none() && args.offset.or(args.since).is_none() {
@@ -45,7 +46,25 @@ pub async fn run(client: &Client, args: ReadArgs, common: &CommonArgs) -> Outcom
         cursors.push(LogCursor { log, partition, offset, since_ms: args.since.unwrap_or(0), end_offset });
     }
     let format = RecordFormat { output: output_format, headers: args.headers };
-    partitions::read(cursors, args.count.unwrap_or(u64::MAX), format).await
+    let mut count = args.count.unwrap_or(u64::MAX);
+    let Some(mut whole) = whole.filter(|_| args.follow) else {
+        return partitions::read(&mut cursors, &mut count, &format).await;
+    };
+    let admin = client.admin();
+    loop {
+        let (number, name) = tokio::select! {
+            outcome = partitions::read(&mut cursors, &mut count, &format) => return outcome,
+            added = whole.next_partition(&admin) => added,
+        };
+        let log = client.log(name);
+        cursors.push(LogCursor {
+            log,
+            partition: Some(number),
+            offset: 0,
+            since_ms: 0,
+            end_offset: u64::MAX,
+        });
+    }
 }
 
 pub(super) async fn partition_number(admin: &Admin, name: &str) -> Option<u32> {

@@ -1,6 +1,6 @@
 //! `phalanx subscribe`: prints messages as they are published to a topic.
 
-use phalanx_client::{Admin, Client, Subscription, SubscriptionSettings};
+use phalanx_client::{Admin, Client, Place, Subscription, SubscriptionSettings};
 
 use super::partitioned::PartitionedTopic;
 use crate::args::{CommonArgs, ConsumeArgs, OutputFormat, SubscribeArgs};
@@ -26,7 +26,7 @@ pub async fn run(args: SubscribeArgs, common: &CommonArgs) -> Outcome {
         ..SubscriptionSettings::default()
     };
     if let Some(topic) = PartitionedTopic::find_unless_native(&admin, &args.topic).await? {
-        return subscribe_to_all(&client, &topic, &settings, &args, common).await;
+        return subscribe_to_all(&client, topic, &settings, &args, common).await;
     }
     let made = admin.create_ephemeral_subscription(&args.topic, settings, args.from).await?;
     let consume = ConsumeArgs {
@@ -52,30 +52,40 @@ pub async fn run(args: SubscribeArgs, common: &CommonArgs) -> Outcome {
 
 async fn subscribe_to_all(
     client: &Client,
-    topic: &PartitionedTopic,
+    mut topic: PartitionedTopic,
     settings: &SubscriptionSettings,
     args: &SubscribeArgs,
     common: &CommonArgs,
 ) -> Outcome {
     topic.check_place(args.from.as_ref())?;
-    if topic.partitions.len() > PARTITIONS_MAX {
-        let advice = "use `phalanx topic read --follow`";
-        return Err(Failure::new(format!("{topic}, and this command takes {PARTITIONS_MAX}: {advice}")));
-    }
     let admin = client.admin();
     let mut stop = StopSignals::watch()?;
     let mut subscriptions = Vec::new();
     let watching = async {
-        let mut consumers = Vec::new();
-        for (_, log) in topic.partitions.iter().take_while(|_| !stop.has_arrived()) {
-            let made = admin.create_ephemeral_subscription(log, settings.clone(), args.from.clone()).await?;
-            let builder = client.consumer(&made.queue).name(CONSUMER_NAME).window(WINDOW).auto_ack();
-            subscriptions.push(made);
-            consumers.push(builder.open().await?);
-        }
         let output = if args.json { OutputFormat::Json } else { common.output };
         let format = RecordFormat { output, headers: args.headers };
-        partitions::watch(&mut consumers, args.count.unwrap_or(u64::MAX), format, &mut stop).await
+        let mut count = args.count.unwrap_or(u64::MAX);
+        let mut consumers = Vec::new();
+        let mut from = args.from.clone();
+        loop {
+            if topic.partitions.len() > PARTITIONS_MAX {
+                let advice = "use `phalanx topic read --follow`";
+                return Err(Failure::new(format!(
+                    "{topic}, and this command takes {PARTITIONS_MAX}: {advice}"
+                )));
+            }
+            for (_, log) in topic.partitions[consumers.len()..].iter().take_while(|_| !stop.has_arrived()) {
+                let made = admin.create_ephemeral_subscription(log, settings.clone(), from.clone()).await?;
+                let builder = client.consumer(&made.queue).name(CONSUMER_NAME).window(WINDOW).auto_ack();
+                subscriptions.push(made);
+                consumers.push(builder.open().await?);
+            }
+            tokio::select! {
+                outcome = partitions::watch(&mut consumers, &mut count, &format, &mut stop) => return outcome,
+                // All records of an added partition are new.
+                _ = topic.next_partition(&admin) => from = Some(Place::Earliest),
+            }
+        }
     };
     let outcome = watching.await;
     for made in &subscriptions {

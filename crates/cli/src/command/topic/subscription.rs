@@ -5,9 +5,12 @@ use phalanx_client::{
     SubscriptionSettings, SubscriptionStart, TopicName,
 };
 use phalanx_gateway::objects::Stored;
+use phalanx_host::PROTOCOLS;
+use phalanx_operator::replay_check::ReplayCheck;
+use phalanx_operator::whole_topics::Coverage;
 use serde::Serialize;
 
-use super::partitioned::PartitionedTopic;
+use super::partitioned::{PartitionedTopic, annotations_to_create, annotations_to_widen, has_child};
 use crate::annotations::DeclaredAnnotations;
 use crate::args::{CommonArgs, OutputFormat, StandaloneArgs, SubscriptionCommand};
 use crate::command::queue::confirm;
@@ -47,6 +50,15 @@ struct SourceJson {
     name: String,
 }
 
+/// What `create` gives a subscription.
+struct NewSubscription {
+    from: Option<Place>,
+    settings: Extended<SubscriptionSettings>,
+    annotations: Annotations,
+    /// `None` unless the command has named a partitioned topic.
+    coverage: Option<Coverage>,
+}
+
 impl SubscriptionJson {
     /// Whether the caller may not observe the subscription, in which case only its names are known.
     pub(super) fn is_hidden(&self) -> bool {
@@ -58,18 +70,25 @@ impl SubscriptionJson {
 pub async fn subscription(mut command: SubscriptionCommand, common: &CommonArgs) -> Outcome {
     let client = connect(common).await?;
     let admin = client.admin();
-    let topic_admin = match &command {
+    let topic_client = match &command {
         SubscriptionCommand::Create {
             standalone: StandaloneArgs { topic_namespace: Some(other), .. },
             ..
-        } => client.in_namespace(other).admin(),
-        _ => client.admin(),
+        } => client.in_namespace(other),
+        _ => client.clone(),
     };
+    let place = match &command {
+        SubscriptionCommand::Create { from: place, .. } | SubscriptionCommand::Seek { place, .. } => {
+            place.as_ref()
+        }
+        _ => None,
+    };
+    let mut replay = ReplayCheck::new(&topic_client, PROTOCOLS, place);
     let topic = topic_of(&mut command).clone();
-    let Some(whole) = PartitionedTopic::find_unless_native(&topic_admin, &topic).await? else {
-        return run_in_topic(&client, command, common).await;
+    let Some(mut whole) = PartitionedTopic::find_unless_native(&topic_client.admin(), &topic).await? else {
+        return run_in_topic(&client, command, None, &mut replay, common).await;
     };
-    match &mut command {
+    let existing = match &mut command {
         SubscriptionCommand::List { .. } => {
             let mut all = Vec::new();
             for (_, log) in &whole.partitions {
@@ -81,8 +100,15 @@ pub async fn subscription(mut command: SubscriptionCommand, common: &CommonArgs)
         | SubscriptionCommand::Seek { backlog_of: Some(_), .. } => {
             return Err(whole.needs_partition("a subscription reads only one"));
         }
-        SubscriptionCommand::Create { from: place, .. } | SubscriptionCommand::Seek { place, .. } => {
-            whole.check_place(place.as_ref())?
+        SubscriptionCommand::Create { from, name, .. } => {
+            whole.check_place(from.as_ref())?;
+            whole.check_replays(&admin, &mut replay, Some(name)).await?;
+            None
+        }
+        SubscriptionCommand::Seek { place, name, .. } => {
+            whole.check_place(place.as_ref())?;
+            whole.check_replays(&admin, &mut replay, None).await?;
+            Some(name.clone())
         }
         SubscriptionCommand::Delete { name, yes, .. } => {
             confirm(
@@ -90,19 +116,18 @@ pub async fn subscription(mut command: SubscriptionCommand, common: &CommonArgs)
                 &format!("{whole}. Delete subscription {name} of each with all that waits for it?"),
             )?;
             *yes = true;
+            Some(name.clone())
         }
-        SubscriptionCommand::Mark { .. } | SubscriptionCommand::Update { .. } => {}
-    }
+        SubscriptionCommand::Mark { name, .. } | SubscriptionCommand::Update { name, .. } => {
+            Some(name.clone())
+        }
+    };
     let run_in_partition = async |log: &str| {
         let mut command = command.clone();
         log.clone_into(topic_of(&mut command));
-        run_in_topic(&client, command, common).await
+        run_in_topic(&client, command, Some(Coverage::WholeTopic), &mut replay, common).await
     };
-    whole.for_each(run_in_partition).await?;
-    if matches!(command, SubscriptionCommand::Create { .. }) {
-        whole.note_later_partitions();
-    }
-    Ok(())
+    whole.for_each(&admin, existing.as_deref(), run_in_partition).await
 }
 
 fn topic_of(command: &mut SubscriptionCommand) -> &mut String {
@@ -117,13 +142,19 @@ fn topic_of(command: &mut SubscriptionCommand) -> &mut String {
     }
 }
 
-async fn run_in_topic(client: &Client, command: SubscriptionCommand, common: &CommonArgs) -> Outcome {
+async fn run_in_topic(
+    client: &Client,
+    command: SubscriptionCommand,
+    coverage: Option<Coverage>,
+    replay: &mut ReplayCheck,
+    common: &CommonArgs,
+) -> Outcome {
     let admin = client.admin();
     match command {
         SubscriptionCommand::Create { topic, name, from, standalone, settings, annotations } => {
             let settings = settings.applied_to(Extended::default());
-            let made =
-                create(&admin, &topic, &name, from, standalone, settings, annotations.for_new()).await?;
+            let new = NewSubscription { from, settings, annotations: annotations.for_new(), coverage };
+            let made = Box::pin(create(&admin, (&topic, &name), new, standalone, replay)).await?;
             show(common.output, &made, || format!("{} is queue {}", title(&topic, &name), made.queue))
         }
         SubscriptionCommand::List { topic } => {
@@ -148,7 +179,10 @@ async fn run_in_topic(client: &Client, command: SubscriptionCommand, common: &Co
         }
         SubscriptionCommand::Seek { topic, name, place, backlog_of } => {
             let sequence = match place {
-                Some(place) => admin.seek_subscription(&topic, &name, place).await?,
+                Some(place) => {
+                    replay.check_seek(&topic, &name).await?;
+                    admin.seek_subscription(&topic, &name, place).await?
+                }
                 None => admin.seek_to_backlog_of(&topic, &name, &backlog_of.unwrap_or_default()).await?,
             };
             show(common.output, &serde_json::json!({ "sequence": sequence }), || {
@@ -187,23 +221,40 @@ fn title(topic: &str, name: &str) -> String {
 
 async fn create(
     admin: &Admin,
-    topic: &str,
-    name: &str,
-    from: Option<Place>,
+    (topic, name): (&str, &str),
+    NewSubscription { from, settings, annotations, coverage }: NewSubscription,
     args: StandaloneArgs,
-    settings: Extended<SubscriptionSettings>,
-    annotations: Annotations,
+    replay: &mut ReplayCheck,
 ) -> Result<SubscriptionJson, Failure> {
-    if !args.standalone {
-        let made = admin.extended().create_subscription(topic, name, settings, from, annotations).await;
-        return Ok(subscription_json(&made.map_err(with_create_hint("topic", topic))?));
+    let parent = if args.standalone { "" } else { topic };
+    let replays = from.is_some() && !has_child(admin, parent, Some(name)).await?;
+    if args.standalone {
+        let source = TopicName::new(args.topic_namespace.unwrap_or_default(), topic);
+        let start = args.backlog_of.map(SubscriptionStart::BacklogOf).or(from.map(SubscriptionStart::At));
+        let start = start.unwrap_or(SubscriptionStart::Latest);
+        let create = admin.create_standalone_subscription(name, &source, settings, start, annotations);
+        return Ok(standalone_json(if replays {
+            replay.guard(topic, create).await?
+        } else {
+            create.await?
+        }));
     }
-    let topic = TopicName::new(args.topic_namespace.unwrap_or_default(), topic);
-    let start = args.backlog_of.map(SubscriptionStart::BacklogOf).or(from.map(SubscriptionStart::At));
-    let start = start.unwrap_or(SubscriptionStart::Latest);
-    Ok(standalone_json(
-        admin.create_standalone_subscription(name, &topic, settings, start, annotations).await?,
-    ))
+    let existing = match coverage {
+        Some(_) => admin.list_subscriptions(topic).await?.into_iter().find(|one| one.name == name),
+        None => None,
+    };
+    let annotations =
+        annotations_to_create(annotations, coverage, existing.as_ref().map(|one| &one.annotations));
+    let create = admin.extended().create_subscription(topic, name, settings, from, annotations);
+    let made = if replays { replay.guard(topic, create).await } else { create.await };
+    let mut made = made.map_err(with_create_hint("topic", topic))?;
+    if let wider @ Some(_) = annotations_to_widen(coverage, &made.annotations) {
+        made = admin
+            .extended()
+            .update_subscription(topic, name, made.settings(), wider, Some(made.version))
+            .await?;
+    }
+    Ok(subscription_json(&made))
 }
 
 async fn find(admin: &Admin, topic: &str, name: &str) -> Result<Extended<Subscription>, Failure> {

@@ -41,16 +41,17 @@ pub struct LogCursor {
     pub end_offset: u64,
 }
 
-/// Prints up to `count` records. The logs take turns page by page.
-pub async fn read(mut cursors: Vec<LogCursor>, mut count: u64, format: RecordFormat) -> Outcome {
+/// Prints up to `count` records, and counts down. The logs take turns page by page. After a cancellation, the
+/// next call continues.
+pub async fn read(cursors: &mut Vec<LogCursor>, count: &mut u64, format: &RecordFormat) -> Outcome {
     loop {
         cursors.retain(|cursor| cursor.offset < cursor.end_offset);
-        if count == 0 || cursors.is_empty() {
+        if *count == 0 || cursors.is_empty() {
             return Ok(());
         }
         let mut has_moved = false;
-        for cursor in &mut cursors {
-            has_moved |= count > 0 && cursor.print_page(&mut count, &format).await?;
+        for cursor in cursors.iter_mut() {
+            has_moved |= *count > 0 && cursor.print_page(count, format).await?;
         }
         if !has_moved {
             tokio::time::sleep(FOLLOW_PAUSE).await;
@@ -58,21 +59,23 @@ pub async fn read(mut cursors: Vec<LogCursor>, mut count: u64, format: RecordFor
     }
 }
 
-/// Prints up to `count` deliveries of consumers that acknowledge automatically, or until a signal comes.
+/// Prints up to `count` deliveries of consumers that acknowledge automatically, or until a signal comes. It
+/// counts down, so that after a cancellation the next call continues.
 pub async fn watch(
     consumers: &mut [Consumer],
-    count: u64,
-    format: RecordFormat,
+    count: &mut u64,
+    format: &RecordFormat,
     stop: &mut StopSignals,
 ) -> Outcome {
     let mut deliveries = stream::select_all(consumers);
-    for _ in 0..count {
+    while *count > 0 {
         let delivery = tokio::select! {
             delivery = deliveries.next() => delivery,
             () = stop.wait() => break,
         };
         let delivery = delivery.ok_or_else(|| Failure::new("the consumers were closed"))??;
         output::write_stdout(&print::delivery(&delivery, format.output, format.headers)?)?;
+        *count -= 1;
     }
     Ok(())
 }
