@@ -148,6 +148,8 @@ class Queues(Adapter):
 class Topics(Adapter):
     kind = "topic"
     operations = (*Adapter.operations, "feed")
+    #: Whether a topic consists of parts. Other protocols then name its first part, and not the whole.
+    has_parts: ClassVar[bool] = False
     #: Whether its receivers read only what the topic retains.
     needs_retention: ClassVar[bool] = False
 

@@ -234,6 +234,9 @@ def deletes(scene: Scene) -> bool:
     if not scene.tries(scene.other, "delete", scene.alias):
         scene.expect_only(subscriber or scene.receiver(owner), [waiting])
         return False
+    if isinstance(owner, Topics) and owner.has_parts:
+        # Only a part is gone, which must not keep the owner from deleting the rest.
+        scene.tries(owner, "delete", scene.name)
     if owner.has("exists"):
         scene.wait("the owner sees the object gone", lambda: not owner.exists(scene.name))
     owner = scene.owner = scene.new(type(owner))

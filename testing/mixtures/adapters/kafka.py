@@ -35,7 +35,7 @@ class KafkaTopics(Topics):
     protocol = "Kafka"
     settings = (*CONFIGS, "note")
     suffix = "~0"
-    needs_retention = True
+    has_parts = needs_retention = True
     _producer: Any = None
     _partitions = 1
     _sent = 0

@@ -87,6 +87,8 @@ class ServiceBus(Adapter):
         return True
 
     def delete(self, name: str) -> None:
+        # The request names no kind, so in Azure too, `delete_topic` would delete a queue.
+        self._get(name)
         getattr(self.admin, f"delete_{self.kind}")(name)
 
     def send(self, name: str, body: str, priority: int | None = None) -> None:
