@@ -33,7 +33,7 @@ pub(super) async fn put(call: Call, request: &Request<Bytes>) -> Outcome {
     match destination {
         Destination::Queue(queue) => send(&call, &queue, message).await?,
         Destination::NativeTopic(name) => store(&call, &call.client, &name, message).await?,
-        Destination::TopicString(topic) => publish(&call, &topic, message).await?,
+        Destination::TopicString(topic) => Box::pin(publish(&call, &topic, message)).await?,
     }
     let mut response = empty_response(StatusCode::CREATED);
     response.headers_mut().insert(MESSAGE_ID, shown_id.try_into().expect("the id has only hex digits"));
@@ -50,9 +50,29 @@ async fn send(call: &Call, queue: &LocalQueue, message: Message) -> Result<(), E
 }
 
 async fn publish(call: &Call, topic: &str, message: Message) -> Result<(), Error> {
+    let names = &call.state.destinations.names;
+    let namespace = call.client.namespace();
+    let look_up = || names.publication(&call.state.callers, &call.caller, namespace, topic);
+    let topics = look_up().await?;
+    match store_copies(call, topics.clone(), message.clone()).await {
+        Err(error) if error.is_queue_missing() => {}
+        outcome => return Ok(outcome?),
+    }
+    // A topic string outlives the topic of its name, which the cache still had. No copy was stored.
+    for (name, _) in &topics {
+        names.kind(namespace, name).await?;
+        Box::pin(names.entity(namespace, name)).await?;
+    }
+    Ok(store_copies(call, look_up().await?, message).await?)
+}
+
+async fn store_copies(
+    call: &Call,
+    topics: Vec<(String, String)>,
+    message: Message,
+) -> Result<(), ClientError> {
     let callers = &call.state.callers;
     let namespace = call.client.namespace();
-    let topics = call.state.destinations.names.publication(callers, &call.caller, namespace, topic).await?;
     let uses: Vec<_> = topics.iter().map(|(name, _)| (AccessAction::Send, name.as_str())).collect();
     // Without a right on the stored topics, the gateway sends in its own name.
     let is_own = uses.iter().any(|&(action, name)| {
@@ -64,8 +84,7 @@ async fn publish(call: &Call, topic: &str, message: Message) -> Result<(), Error
     let client = client_for(callers, &call.caller, namespace, uses);
     let copies: Vec<_> = copies(message, topics).collect();
     if let [(name, copy)] = copies.as_slice() {
-        store(call, &client, name, copy.clone()).await?;
-        return Ok(());
+        return store(call, &client, name, copy.clone()).await;
     }
     // A client that is refused sends again, so no copy may have arrived.
     let mut transaction = client.transaction().await_arrival();

@@ -6,6 +6,7 @@ mod import;
 mod login;
 mod messages;
 mod objects;
+mod shared_topics;
 mod stored;
 mod support;
 mod waiting;
