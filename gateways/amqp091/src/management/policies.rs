@@ -5,9 +5,9 @@ use serde_json::{Value, json};
 use super::call::Call;
 use super::fields::Fields;
 use super::reply::{ApiError, Reply, Result};
-use crate::topology::Session;
 use crate::topology::keys::{NO_FEDERATION, expiry_warning, is_of_federation};
 use crate::topology::records::Policy;
+use crate::topology::{MISSES_QUEUES, Session};
 
 pub(super) async fn answer(call: &Call<'_>, path: &[&str], is_operator: bool) -> Result<Reply> {
     let sessions = call.sessions(path.first()).await?;
@@ -24,8 +24,11 @@ pub(super) async fn answer(call: &Call<'_>, path: &[&str], is_operator: bool) ->
             if policy.definition.keys().any(|key| is_of_federation(key)) {
                 call.warn(NO_FEDERATION);
             }
-            let is_new = session.policies().put(policy).await?;
+            let is_new = session.policies().put(policy.clone()).await?;
             session.policies().apply().await?;
+            if !session.policies().missed_queues(&policy, &session.queues().list().await?).is_empty() {
+                call.warn(MISSES_QUEUES);
+            }
             Ok(Reply::stored(is_new))
         }
         ("DELETE", [_, name], [session]) => {

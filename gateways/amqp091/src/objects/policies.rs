@@ -1,5 +1,6 @@
 //! Policies and operator policies.
 
+use phalanx_client::Queue;
 use phalanx_gateway::objects::{
     Change, Definition, Detail, Field, Footprint, Object, ObjectError, ObjectId, Problem, Table, Value,
 };
@@ -9,12 +10,14 @@ use super::{OPERATOR_POLICY, POLICY, Result, arguments_text, id_of, link_to, spe
 use crate::management;
 use crate::topology::keys::{NO_FEDERATION, is_of_federation};
 use crate::topology::records::Policy;
-use crate::topology::{DeclaredQueue, Destination, PolicyTarget, Session};
+use crate::topology::{DeclaredQueue, Destination, MISSES_QUEUES, PolicyTarget, Session};
 
 pub(super) async fn list(session: &Session, kind: &str) -> Result<Vec<Object>> {
     let policies = session.policies().list().await?;
     let of_kind = policies.iter().filter(|policy| kind_of(policy.is_operator) == kind);
-    Ok(of_kind.map(|policy| object(session, policy)).collect())
+    let of_kind: Vec<_> = of_kind.collect();
+    let queues = if of_kind.is_empty() { Vec::new() } else { session.queues().list().await? };
+    Ok(of_kind.into_iter().map(|policy| object(session, policy, &queues)).collect())
 }
 
 pub(super) async fn describe(session: &Session, id: &ObjectId) -> Result<Detail> {
@@ -25,9 +28,10 @@ pub(super) async fn describe(session: &Session, id: &ObjectId) -> Result<Detail>
             governed.push(vec![Field::new("name", link_to(session, &object)), Field::new("kind", kind)]);
         }
     };
-    for queue in session.queues().list().await? {
-        if let Some(DeclaredQueue { is_quorum, .. }) = DeclaredQueue::of(&queue) {
-            consider("queue", Destination::Queue(queue.name), PolicyTarget::Queue { is_quorum });
+    let queues = session.queues().list().await?;
+    for queue in &queues {
+        if let Some(DeclaredQueue { is_quorum, .. }) = DeclaredQueue::of(queue) {
+            consider("queue", Destination::Queue(queue.name.clone()), PolicyTarget::Queue { is_quorum });
         }
     }
     for exchange in session.exchanges().list().await? {
@@ -35,7 +39,7 @@ pub(super) async fn describe(session: &Session, id: &ObjectId) -> Result<Detail>
             consider("exchange", Destination::Exchange(exchange.name), PolicyTarget::Exchange);
         }
     }
-    Ok(Detail::new(object(session, &policy)).with_table(governed))
+    Ok(Detail::new(object(session, &policy, &queues)).with_table(governed))
 }
 
 /// A link to the policy that is in force for a queue or an exchange.
@@ -87,7 +91,7 @@ async fn find(session: &Session, kind: &str, name: &str) -> Result<Option<Policy
     Ok(policies.find(|policy| policy.name == name && kind_of(policy.is_operator) == kind))
 }
 
-fn object(session: &Session, policy: &Policy) -> Object {
+fn object(session: &Session, policy: &Policy, queues: &[Queue]) -> Object {
     let mut object = Object::new(id_of(session, kind_of(policy.is_operator), &policy.name))
         .with_field("pattern", policy.pattern.as_str())
         .with_field("apply_to", policy.apply_to.as_str())
@@ -95,6 +99,8 @@ fn object(session: &Session, policy: &Policy) -> Object {
         .with_field("definition", arguments_text(&policy.definition));
     if policy.definition.keys().any(|key| is_of_federation(key)) {
         object.trouble = Some(Problem::of_setting(NO_FEDERATION));
+    } else if let Some(first) = session.policies().missed_queues(policy, queues).first() {
+        object.trouble = Some(Problem::of_setting(format!("{MISSES_QUEUES}, such as {first}")));
     }
     object
 }

@@ -56,7 +56,7 @@ use errors::{Result, precondition_failed};
 use host::VirtualHost;
 pub(crate) use parameters::CLUSTER_NAME;
 pub(crate) use pattern::NamePattern;
-pub(crate) use policies::PolicyTarget;
+pub(crate) use policies::{MISSES_QUEUES, PolicyTarget};
 pub(crate) use queues::{
     ANNOTATION, DeclaredQueue, DeclaredTimeout, DelayedRetry, QueueDeclaration, QueueStatus, RESUME,
     is_client_queue,

@@ -20,7 +20,7 @@ use crate::management::users::Users;
 use crate::management::{bindings, exchanges, hosts, parameters, policies, queues};
 use crate::topology::keys::is_of_federation;
 use crate::topology::records::HostSettings;
-use crate::topology::{PARALLEL_CALLS, ROOT, Session, Topology, namespace_of};
+use crate::topology::{MISSES_QUEUES, PARALLEL_CALLS, ROOT, Session, Topology, namespace_of};
 
 /// The lists of a file, each after those that it refers to.
 const SECTIONS: [&str; 10] = [
@@ -251,8 +251,18 @@ impl<'a> Import<'a> {
         // The other keys may be what keeps messages, such as a dead-letter exchange.
         let ignored: Vec<_> = policy.definition.keys().filter(|key| is_of_federation(key)).cloned().collect();
         policy.definition.retain(|key, _| !ignored.contains(key));
-        self.session(item).await?.policies().put(policy).await?;
-        Ok((!ignored.is_empty()).then(|| format!("not supported, and left out: {}", ignored.join(", "))))
+        let session = self.session(item).await?;
+        session.policies().put(policy.clone()).await?;
+        let mut lacks = Vec::new();
+        if !ignored.is_empty() {
+            lacks.push(format!("not supported, and left out: {}", ignored.join(", ")));
+        }
+        if let Some(first) =
+            session.policies().missed_queues(&policy, &session.queues().list().await?).first()
+        {
+            lacks.push(format!("it {}, such as '{first}'", MISSES_QUEUES));
+        }
+        Ok(warning(lacks))
     }
 
     async fn session(&self, item: &Fields) -> Result<Session> {

@@ -11,7 +11,7 @@ use super::forwarder::ATTEMPTS_MAX;
 use super::{transit_index, transit_queue};
 use crate::topology::errors::Result;
 use crate::topology::queues::{DeclaredQueue, QueueStore};
-use crate::topology::records::{DeadLetterRoute, Entry, RecordStore, created_ms};
+use crate::topology::records::{DeadLetterRoute, Entry, RecordStore, created_ms, dead_letter_key};
 
 /// Deleted queues of one name whose waiting dead letters keep their own route.
 const EARLIER_ROUTES_MAX: usize = 8;
@@ -56,13 +56,22 @@ impl DeadLetterRoutes {
             .cloned()
     }
 
+    /// Like [`Self::find`], with the version of whatever record has the route's key, or 0.
+    pub(in crate::topology) fn find_with_version(&self, queue: &Queue) -> (Option<DeadLetterRoute>, u64) {
+        // The version is read first, so that it is never newer than the route.
+        let version = self.records.read().entries.get(&dead_letter_key(&queue.name)).map(|one| one.version);
+        (self.find(queue), version.unwrap_or(0))
+    }
+
+    /// `false`: the record no longer has the version `if_version`.
     pub(in crate::topology) async fn put(
         &self,
         queue: &Queue,
         declared: &DeclaredQueue,
         declared_by: Option<String>,
-    ) -> Result<()> {
-        let Some(exchange) = declared.dead_letter_exchange() else { return Ok(()) };
+        if_version: Option<u64>,
+    ) -> Result<bool> {
+        let Some(exchange) = declared.dead_letter_exchange() else { return Ok(true) };
         let mut earlier = Vec::new();
         if let Some(mut stored) = self.records.read().dead_letter_route(&queue.name).cloned() {
             earlier = std::mem::take(&mut stored.earlier);
@@ -81,14 +90,14 @@ impl DeadLetterRoutes {
             queue_uid: queue.uid,
             earlier,
         };
-        self.records.put(&Entry::DeadLetterRoute(fit_into_record(route)), None).await.map(drop)
+        self.records.put(&Entry::DeadLetterRoute(fit_into_record(route)), if_version).await
     }
 
     /// Follows a change of policies. Nothing is taken from the queue's arguments, which are in an annotation
     /// that callers can write.
     pub(in crate::topology) async fn update(&self, queue: &Queue, declared: &DeclaredQueue) -> Result<()> {
         if declared.own_dead_letter_exchange().is_none() {
-            return self.put(queue, declared, None).await;
+            return self.put(queue, declared, None, None).await.map(drop);
         }
         if !declared.arguments.contains_key("x-dead-letter-routing-key")
             && let Some(route) = self.find(queue)

@@ -99,6 +99,12 @@ pub(super) fn check_policy_key(key: &str, value: &Value) -> Result<(), String> {
     }
 }
 
+/// Whether a key of a policy has an effect on queues.
+pub(super) fn changes_queues(key: &str) -> bool {
+    let keys = find(Place::Queue, key).or_else(|| find(Place::QuorumQueue, key));
+    keys.is_some_and(|keys| matches!(keys.effect, SettingEffect::AsInOriginal | SettingEffect::Different(_)))
+}
+
 /// What is said of a policy with a key of federation.
 pub(crate) const NO_FEDERATION: &str =
     "asks for federation, which Phalanx lacks: no message comes from an upstream";

@@ -5,12 +5,16 @@ use std::sync::Arc;
 use phalanx_client::{Client, Error, Extended, Queue};
 use phalanx_levels::Feature;
 
+use super::change::follow_policies;
 use crate::topology::dead_letters::DeadLetterRoutes;
 use crate::topology::errors::Result;
 use crate::topology::for_each;
 use crate::topology::queues::{DeclaredQueue, LengthLimits, grow_share, within_quota};
 use crate::topology::records::RecordStore;
 use crate::topology::upgrade::has_dormant_timeout;
+
+/// Attempts at a queue that others change at the same time. The next sweep makes further ones.
+const ATTEMPTS_MAX: u32 = 8;
 
 pub(in crate::topology) struct PolicyApplier {
     client: Client,
@@ -36,16 +40,30 @@ impl PolicyApplier {
         self.records.sync().await?;
         let has_ready_max = self.length_limits.has_ready_max();
         let has_zero_limits = self.length_limits.has_zero_limits();
-        for_each(queues, |queue| self.apply_to(queue, has_ready_max, has_zero_limits)).await
+        for_each(queues, |mut queue| async move {
+            for _ in 0..ATTEMPTS_MAX {
+                if self.apply_to(&queue, has_ready_max, has_zero_limits).await? {
+                    break;
+                }
+                queue = match self.client.admin().extended().queue_info(&queue.name).await {
+                    Err(error) if error.is_queue_missing() => break,
+                    info => info?.queue(),
+                };
+                self.records.sync().await?;
+            }
+            Ok(())
+        })
+        .await
     }
 
+    /// `false`: somebody has changed the queue since it was read.
     async fn apply_to(
         &self,
-        queue: Extended<Queue>,
+        queue: &Extended<Queue>,
         has_ready_max: bool,
         has_zero_limits: bool,
-    ) -> Result<()> {
-        let Some(mut declared) = DeclaredQueue::of(&queue) else { return Ok(()) };
+    ) -> Result<bool> {
+        let Some(mut declared) = DeclaredQueue::of(queue) else { return Ok(true) };
         let definition = self.records.read().policies.definition(&queue.name, declared.is_quorum);
         let marked = self.records.read().policies.definition_since(
             &queue.name,
@@ -53,22 +71,24 @@ impl PolicyApplier {
             Feature::ZeroReadyLimits.level(),
         );
         let mut settings = queue.settings();
-        let lacked_settings = has_ready_max && declared.add_delivery_settings(&mut settings);
+        // Nearly every queue gets one of these two. If it has any, what it lacks is an operator's choice.
+        let is_older = !settings.extra.shared_receives && settings.extra.priority_burst.is_none();
+        let lacked_settings = has_ready_max && is_older && declared.add_delivery_settings(&mut settings);
         if lacked_settings {
-            declared.dormant_timeout = has_dormant_timeout(&queue, &queue.extra, &declared);
+            declared.dormant_timeout = has_dormant_timeout(queue, &queue.extra, &declared);
         }
+        let has_old_limit =
+            has_ready_max && LengthLimits::restore(&mut settings, &declared.settings(&queue.name), is_older);
         if definition != declared.policy {
+            let before = declared.clone();
             declared.policy = definition;
-            self.length_limits.clear(&mut settings);
-            settings = settings.map(|base| declared.with_limits(&queue.name, base));
+            follow_policies(&self.length_limits, &queue.name, [&before, &declared], &mut settings);
             if has_zero_limits {
                 declared.add_zero_limits(&marked, &mut settings);
             }
-            self.dead_letter_routes.create_transit_queue(&settings).await?;
-            self.dead_letter_routes.update(&queue, &declared).await?;
+            self.dead_letter_routes.create_transit_queue(&declared.settings(&queue.name)).await?;
+            self.dead_letter_routes.update(queue, &declared).await?;
         } else {
-            let has_old_limit =
-                has_ready_max && LengthLimits::restore(&mut settings, &declared.settings(&queue.name));
             // A limit of 0 that has counted as 1 waits until the message that it had let in is gone.
             let mut with_zero = settings.clone();
             let lacked_zero = has_zero_limits
@@ -83,19 +103,18 @@ impl PolicyApplier {
                     // Only plain publishes ask for room themselves. After a failure, the next sweep tries.
                     let _ = grow_share(&self.client, &queue.name, None).await;
                 }
-                return Ok(());
+                return Ok(true);
             }
         }
-        self.length_limits.count_only_ready(&mut settings);
         let annotations = Some(declared.annotate(queue.annotations.clone()));
         let admin = self.client.admin();
         let admin = admin.extended();
         let update =
             |settings| admin.update_queue(&queue.name, settings, annotations.clone(), Some(queue.version));
         match within_quota(&self.length_limits, &queue.name, settings, update).await {
-            // The next sweep looks at a queue that was changed meanwhile.
-            Ok(_) | Err(Error::VersionMismatch { .. }) => Ok(()),
-            Err(error) if error.is_queue_missing() => Ok(()),
+            Ok(_) => Ok(true),
+            Err(Error::VersionMismatch { .. }) => Ok(false),
+            Err(error) if error.is_queue_missing() => Ok(true),
             Err(error) => Err(error.into()),
         }
     }

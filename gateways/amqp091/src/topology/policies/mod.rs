@@ -3,14 +3,16 @@
 //! They are distinct from native policies, which have different patterns and precedence rules.
 
 mod applier;
+mod change;
 mod set;
 
-use phalanx_client::AccessAction;
+use phalanx_client::{AccessAction, Queue};
 use phalanx_gateway::{LogLimit, Resource};
 
 use super::Session;
 use super::errors::{Result, access_refused, check_name, precondition_failed};
-use super::keys::is_of_federation;
+use super::keys::{changes_queues, is_of_federation};
+use super::queues::DeclaredQueue;
 use super::records::{Entry, Policy, policy_key};
 pub(super) use applier::PolicyApplier;
 pub(super) use set::PolicySet;
@@ -19,6 +21,10 @@ use set::ROUTING_KEYS;
 
 /// Policies of one virtual host.
 const POLICIES_MAX: usize = 1_024;
+
+/// What is said of a policy for which [`Policies::missed_queues`] finds any.
+pub(crate) const MISSES_QUEUES: &str =
+    "has no effect on the matching queues that other protocols have created";
 
 /// The policies of a virtual host, for the caller of a session.
 #[derive(Clone, Copy)]
@@ -40,6 +46,25 @@ impl<'a> Policies<'a> {
     pub(crate) fn name_for(self, name: &str, target: PolicyTarget, is_operator: bool) -> Option<String> {
         let table = self.session.host.records.read();
         table.policies.find(name, target, is_operator).map(|policy| policy.name.clone())
+    }
+
+    /// The names of those `queues` that a stored policy would change, had they been declared here. Their
+    /// owners have not asked for its limits, which may delete messages.
+    pub(crate) fn missed_queues<'q>(self, policy: &Policy, queues: &'q [Queue]) -> Vec<&'q str> {
+        if !policy.definition.keys().any(|key| changes_queues(key)) {
+            return Vec::new();
+        }
+        let table = self.session.host.records.read();
+        let is_missed = |queue: &&Queue| {
+            let found = table.policies.find(
+                &queue.name,
+                PolicyTarget::Queue { is_quorum: false },
+                policy.is_operator,
+            );
+            found.is_some_and(|found| found.name == policy.name) && DeclaredQueue::of(queue).is_none()
+        };
+        let lasting = queues.iter().filter(|queue| !queue.name.starts_with('~'));
+        lasting.filter(is_missed).map(|queue| queue.name.as_str()).collect()
     }
 
     /// Creates or replaces a policy. Returns whether it is new. [`Self::apply`] must follow.

@@ -13,7 +13,7 @@ use super::{DeclaredQueue, Lookup, QueueStatus, Queues, is_client_queue, within_
 use crate::codec::FieldTable;
 use crate::declarations;
 use crate::error::{ReplyCode, ReplyError};
-use crate::topology::arguments;
+use crate::topology::arguments::{self, Arguments};
 use crate::topology::dead_letters::store_grants;
 use crate::topology::errors::{Result, access_refused, precondition_failed};
 use crate::topology::keys::{self, Place};
@@ -122,6 +122,22 @@ impl Queues<'_> {
 
     /// The settings that follow from a declaration and its policies.
     pub(crate) fn implied_settings(self, name: &str, declared: &DeclaredQueue) -> Extended<QueueSettings> {
+        let records = &self.session.host.records;
+        let marked = records.read().policies.definition_since(
+            name,
+            declared.is_quorum,
+            Feature::ZeroReadyLimits.level(),
+        );
+        self.settings_with_marks(name, declared, &marked)
+    }
+
+    /// `marked` is what those policies say whose limits of 0 count.
+    pub(super) fn settings_with_marks(
+        self,
+        name: &str,
+        declared: &DeclaredQueue,
+        marked: &Arguments,
+    ) -> Extended<QueueSettings> {
         let limits = &self.session.host.length_limits;
         let mut settings = Extended::from(declared.settings(name));
         settings.extra.parts = declared.parts();
@@ -129,14 +145,8 @@ impl Queues<'_> {
         if limits.has_ready_max() {
             declared.add_delivery_settings(&mut settings);
         }
-        let records = &self.session.host.records;
-        let marked = records.read().policies.definition_since(
-            name,
-            declared.is_quorum,
-            Feature::ZeroReadyLimits.level(),
-        );
         let mut with_zero = settings.clone();
-        let is_zero = declared.add_zero_limits(&marked, &mut with_zero) && limits.has_zero_limits();
+        let is_zero = declared.add_zero_limits(marked, &mut with_zero) && limits.has_zero_limits();
         if is_zero { with_zero } else { settings }
     }
 
@@ -156,10 +166,10 @@ impl Queues<'_> {
         DeclaredQueue { durable, auto_delete, is_quorum, connection, arguments, ..DeclaredQueue::default() }
     }
 
-    /// `None`: the queue belongs to a connection that may have ended.
+    /// `None`: the queue has just changed, or belongs to a connection that may have ended.
     async fn redeclare_queue(
         self,
-        info: &QueueInfo,
+        info: &Extended<QueueInfo>,
         wanted: &DeclaredQueue,
         began_at: Instant,
     ) -> Result<Option<QueueStatus>> {
@@ -178,10 +188,11 @@ impl Queues<'_> {
                     || self.session.host.owners.is_gateway_away(&info.queue).await?);
             return if may_be_freed { Ok(None) } else { Err(object.locked()) };
         }
-        // A queue of another protocol has no declaration to compare with.
         if let Some(current) = current {
             wanted.check_equivalent(object, &current)?;
             self.complete_queue(&info.queue, current).await?;
+        } else if !Box::pin(self.declare_foreign(info, wanted)).await? {
+            return Ok(None);
         }
         Ok(Some(QueueStatus::of(info)))
     }
@@ -219,7 +230,7 @@ impl Queues<'_> {
         Ok(Some(QueueStatus::of_new(&queue)))
     }
 
-    fn check_creation(self, name: &str, declared: &DeclaredQueue) -> Result<()> {
+    pub(super) fn check_creation(self, name: &str, declared: &DeclaredQueue) -> Result<()> {
         if !is_client_queue(name) {
             return Err(access_refused(format!("queue name '{name}' has a prefix that Phalanx reserves")));
         }
@@ -245,7 +256,7 @@ impl Queues<'_> {
             .name
             .clone()
             .filter(|_| declared.own_dead_letter_exchange().is_some());
-        host.dead_letter_routes.put(queue, &declared, declared_by).await?;
+        host.dead_letter_routes.put(queue, &declared, declared_by, None).await?;
         Box::pin(store_grants(host, vec![queue.name.clone()], None)).await
     }
 

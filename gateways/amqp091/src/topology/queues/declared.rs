@@ -159,7 +159,7 @@ impl DeclaredQueue {
     }
 
     /// Replaces those of the settings that policies can change.
-    pub(in crate::topology) fn with_limits(&self, name: &str, settings: QueueSettings) -> QueueSettings {
+    fn with_limits(&self, name: &str, settings: QueueSettings) -> QueueSettings {
         let dead_letter = self.dead_letter_exchange().map(|_| transit_queue(transit_index(name)));
         let length = self.limit("max-length");
         let bytes = self.limit("max-length-bytes");

@@ -57,34 +57,36 @@ impl LengthLimits {
         self.features.has(feature) && !self.features.is_assumed()
     }
 
-    /// Removes the limits of ready messages, to make room for new ones.
-    pub(in crate::topology) fn clear(&self, settings: &mut Extended<QueueSettings>) {
-        settings.extra.evicts_only_ready = false;
-        settings.extra.ready_max_zero = false;
-        settings.extra.ready_bytes_max_zero = false;
-        if settings.extra.ready_max.take().or(settings.extra.ready_bytes_max.take()).is_some() {
+    /// Learns from a stored queue what the cluster supports.
+    pub(in crate::topology) fn note(&self, stored: &Extended<QueueSettings>) {
+        if stored.extra.ready_max.or(stored.extra.ready_bytes_max).is_some() {
             self.has_seen_ready_max.store(true, Ordering::Relaxed);
         }
     }
 
-    /// Whether a limit of the declaration does not count only ready messages yet. If a client that does not
-    /// know the setting has written the others back without it, this restores the limit.
+    /// Makes the limits of the declaration count only ready messages, and returns whether any did not yet.
+    /// `is_older` says that the writer of the settings did not know such limits. Otherwise, one that is
+    /// missing was removed by an operator.
     pub(in crate::topology) fn restore(
         settings: &mut Extended<QueueSettings>,
         declared: &QueueSettings,
+        is_older: bool,
     ) -> bool {
         let Extended { base, extra, .. } = settings;
-        let mut is_outdated = false;
-        for (ready, all, wanted, unlimited) in [
-            (extra.ready_max, &mut base.length_max, declared.length_max, Some(LENGTH_MAX)),
-            (extra.ready_bytes_max, &mut base.bytes_max, declared.bytes_max, Some(BYTES_MAX)),
-        ] {
-            if ready.is_none() && wanted != unlimited {
-                is_outdated = true;
-                *all = if *all == unlimited { wanted } else { *all };
+        let restore = |ready: &mut Option<u64>, all: &mut Option<u64>, wanted, unlimited| {
+            let is_outdated = ready.is_none() && wanted != Some(unlimited) && (is_older || *all == wanted);
+            if is_outdated {
+                *ready = all.replace(unlimited).filter(|all| *all != unlimited).or(wanted);
             }
+            is_outdated
+        };
+        let has_length = restore(&mut extra.ready_max, &mut base.length_max, declared.length_max, LENGTH_MAX);
+        let has_bytes =
+            restore(&mut extra.ready_bytes_max, &mut base.bytes_max, declared.bytes_max, BYTES_MAX);
+        if has_bytes && base.body_bytes_max == declared.body_bytes_max {
+            base.body_bytes_max = Some(BODY_BYTES_MAX);
         }
-        is_outdated
+        has_length || has_bytes
     }
 
     /// Makes `length_max` and `bytes_max` limits of ready messages, if the cluster can.

@@ -5,9 +5,11 @@ mod declare;
 mod declared;
 mod delayed_retry;
 mod exclusive;
+mod foreign;
 mod length_limit;
 mod purge;
 mod quota;
+mod requirements;
 mod reserved;
 mod store;
 
@@ -29,7 +31,7 @@ pub(super) use declared::{EXPIRES_MS_MAX, EXPIRES_MS_MIN, check_argument};
 pub(crate) use delayed_retry::DelayedRetry;
 pub(super) use exclusive::{ExclusiveOwner, ExclusiveOwners};
 pub(super) use length_limit::LengthLimits;
-pub(super) use quota::{grow_share, within_quota};
+pub(super) use quota::{grow_share, release_share, within_quota};
 use store::Lookup;
 pub(super) use store::QueueStore;
 

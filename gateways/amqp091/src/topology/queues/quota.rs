@@ -77,9 +77,20 @@ pub(in crate::topology) async fn grow_share(
     Ok(false)
 }
 
+/// Gives the share up, so that [`within_quota`] takes a new one. A size that is an operator's stays.
+pub(in crate::topology) fn release_share(settings: &mut Extended<QueueSettings>) {
+    let is_first_share =
+        settings.extra.ready_bytes_max.is_some_and(|limit| settings.bytes_max == Some(limit));
+    if std::mem::take(&mut settings.extra.evicts_only_ready) || is_first_share {
+        set_share(settings, BYTES_MAX);
+    }
+}
+
+/// The largest body follows the share, unless an operator has set a lower limit.
 fn set_share(settings: &mut Extended<QueueSettings>, bytes: u64) {
-    settings.bytes_max = Some(bytes);
-    settings.body_bytes_max = Some(bytes.min(BODY_BYTES_MAX));
+    let derived = settings.bytes_max.replace(bytes).map(|before| before.min(BODY_BYTES_MAX));
+    let own = settings.body_bytes_max.filter(|body| Some(*body) != derived);
+    settings.body_bytes_max = Some(own.unwrap_or(BODY_BYTES_MAX).min(bytes));
 }
 
 fn is_over_quota(error: &Error) -> bool {

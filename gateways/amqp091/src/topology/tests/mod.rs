@@ -3,6 +3,8 @@
 mod dead_letters;
 mod delays;
 mod foreign_letters;
+mod foreign_queues;
+mod policy_changes;
 mod queues;
 mod routing;
 mod upgrade;
