@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use phalanx_client::{Admin, Annotations, Error};
+use phalanx_client::{Admin, Annotations, Declaration, Error};
 use phalanx_formats::escape::escape_line;
 use phalanx_gateway::objects::{Owner, Role, Stored};
 use phalanx_gateway::{PART_MARK, RESERVED_PREFIX};
@@ -92,6 +92,12 @@ impl OwnerJson {
             None => format!("{kind} {}", self.name),
         }
     }
+}
+
+/// The row of `queue info` and `topic info` that says whose rules hold, if a gateway has declared the object.
+pub fn rules_row(declaration: &Declaration) -> Option<(&'static str, String)> {
+    let Declaration { gateway, kind, .. } = declaration;
+    (!gateway.is_empty()).then(|| ("rules of", escape_line(&format!("{gateway} {kind}")).to_string()))
 }
 
 /// Whether a gateway keeps its own state in the queue, topic or kind of records with this name.

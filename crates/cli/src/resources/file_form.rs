@@ -5,12 +5,13 @@
 use std::fmt;
 use std::sync::LazyLock;
 
-use phalanx_client::{QueueSettings, SubscriptionSettings, TopicSettings};
+use phalanx_client::{Declaration, QueueSettings, SubscriptionSettings, TopicSettings};
 use phalanx_formats::settings::{SETTINGS, SettingValues, Value, settings_of};
 use serde::de::{DeserializeSeed, Error as _, MapAccess, Visitor};
 use serde::ser::SerializeMap;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+use super::declaration::{DECLARATION, DeclarationForm};
 use super::{DeclaredPolicy, DeclaredQueue, DeclaredSource, DeclaredStandalone, DeclaredTopic};
 use crate::annotations::DeclaredAnnotations;
 
@@ -32,7 +33,7 @@ static QUEUE_KEYS: LazyLock<Vec<&str>> = LazyLock::new(|| {
     [NAME]
         .into_iter()
         .chain(settings.map(|setting| setting.key))
-        .chain([COLOCATE_WITH, ANNOTATIONS])
+        .chain([COLOCATE_WITH, ANNOTATIONS, DECLARATION])
         .collect()
 });
 
@@ -44,7 +45,7 @@ static TOPIC_KEYS: LazyLock<Vec<&str>> = LazyLock::new(|| {
     [NAME]
         .into_iter()
         .chain(settings)
-        .chain([COLOCATE_WITH, EXTERNAL, ANNOTATIONS, SUBSCRIPTION, BINDING])
+        .chain([COLOCATE_WITH, EXTERNAL, ANNOTATIONS, DECLARATION, SUBSCRIPTION, BINDING])
         .collect()
 });
 
@@ -61,9 +62,9 @@ pub(super) struct KeyOf(pub(super) &'static [&'static str]);
 
 impl<'de> Deserialize<'de> for DeclaredQueue {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        let DeclaredTopic { name, settings, annotations, colocate_with, .. } =
+        let DeclaredTopic { name, settings, annotations, colocate_with, declaration, .. } =
             from.deserialize_map(TableOf(&QUEUE_KEYS))?.0;
-        Ok(Self { name, settings, annotations, colocate_with })
+        Ok(Self { name, settings, annotations, colocate_with, declaration })
     }
 }
 
@@ -71,7 +72,7 @@ impl<'de> Deserialize<'de> for DeclaredTopic {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
         let topic = from.deserialize_map(TableOf(&TOPIC_KEYS))?.0;
         let has_settings = topic.settings.iter().next().is_some() || topic.colocate_with.is_some();
-        if topic.is_external && (has_settings || topic.annotations.is_some()) {
+        if topic.is_external && (has_settings || topic.annotations.is_some() || topic.declaration.is_some()) {
             return Err(D::Error::custom("an external topic has only subscriptions and bindings"));
         }
         Ok(topic)
@@ -97,8 +98,11 @@ impl<'de> Deserialize<'de> for DeclaredStandalone {
         if source.topic.is_empty() {
             return Err(D::Error::missing_field(TOPIC));
         }
-        let DeclaredTopic { name, settings, annotations, colocate_with, .. } = table;
-        Ok(Self { source, subscription: DeclaredQueue { name, settings, annotations, colocate_with } })
+        let DeclaredTopic { name, settings, annotations, colocate_with, declaration, .. } = table;
+        Ok(Self {
+            source,
+            subscription: DeclaredQueue { name, settings, annotations, colocate_with, declaration },
+        })
     }
 }
 
@@ -122,6 +126,11 @@ impl<'de> Visitor<'de> for TableOf {
             match key {
                 NAME => declared.name = map.next_value()?,
                 ANNOTATIONS => declared.annotations = map.next_value()?,
+                DECLARATION => {
+                    let form: Option<DeclarationForm> = map.next_value()?;
+                    declared.declaration =
+                        form.map(|form| form.parse()).transpose().map_err(M::Error::custom)?;
+                }
                 SUBSCRIPTION => declared.subscriptions = map.next_value()?,
                 BINDING => declared.bindings = map.next_value()?,
                 COLOCATE_WITH => declared.colocate_with = map.next_value()?,
@@ -164,7 +173,13 @@ impl<'de> DeserializeSeed<'de> for KeyOf {
 
 impl Serialize for DeclaredQueue {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        let mut table = begin_table(to, &self.name, &self.settings, self.annotations.as_ref())?;
+        let mut table = begin_table(
+            to,
+            &self.name,
+            &self.settings,
+            self.annotations.as_ref(),
+            self.declaration.as_ref(),
+        )?;
         if let Some(neighbour) = &self.colocate_with {
             table.serialize_entry(COLOCATE_WITH, neighbour)?;
         }
@@ -174,7 +189,7 @@ impl Serialize for DeclaredQueue {
 
 impl Serialize for DeclaredPolicy {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        let mut table = begin_table(to, &self.name, &self.settings, None)?;
+        let mut table = begin_table(to, &self.name, &self.settings, None, None)?;
         table.serialize_entry(PATTERN, &self.pattern)?;
         table.serialize_entry(PRECEDENCE, &self.precedence)?;
         table.end()
@@ -183,8 +198,8 @@ impl Serialize for DeclaredPolicy {
 
 impl Serialize for DeclaredStandalone {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        let DeclaredQueue { name, settings, annotations, .. } = &self.subscription;
-        let mut table = begin_table(to, name, settings, annotations.as_ref())?;
+        let DeclaredQueue { name, settings, annotations, declaration, .. } = &self.subscription;
+        let mut table = begin_table(to, name, settings, annotations.as_ref(), declaration.as_ref())?;
         table.serialize_entry(TOPIC, &self.source.topic)?;
         if !self.source.namespace.is_empty() {
             table.serialize_entry(TOPIC_NAMESPACE, &self.source.namespace)?;
@@ -195,7 +210,13 @@ impl Serialize for DeclaredStandalone {
 
 impl Serialize for DeclaredTopic {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        let mut table = begin_table(to, &self.name, &self.settings, self.annotations.as_ref())?;
+        let mut table = begin_table(
+            to,
+            &self.name,
+            &self.settings,
+            self.annotations.as_ref(),
+            self.declaration.as_ref(),
+        )?;
         if let Some(neighbour) = &self.colocate_with {
             table.serialize_entry(COLOCATE_WITH, neighbour)?;
         }
@@ -217,6 +238,7 @@ fn begin_table<S: Serializer>(
     name: &str,
     settings: &SettingValues,
     annotations: Option<&DeclaredAnnotations>,
+    declaration: Option<&Declaration>,
 ) -> Result<S::SerializeMap, S::Error> {
     let mut table = to.serialize_map(None)?;
     table.serialize_entry(NAME, name)?;
@@ -225,6 +247,9 @@ fn begin_table<S: Serializer>(
     }
     if let Some(annotations) = annotations {
         table.serialize_entry(ANNOTATIONS, annotations)?;
+    }
+    if let Some(declaration) = declaration {
+        table.serialize_entry(DECLARATION, &DeclarationForm::of(declaration))?;
     }
     Ok(table)
 }

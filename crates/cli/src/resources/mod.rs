@@ -4,6 +4,7 @@
 //! setting is newer than the file. Omitted annotations are kept, because other programs may have set them.
 
 mod current;
+mod declaration;
 mod file_form;
 mod object;
 mod overlays;
@@ -114,8 +115,7 @@ impl ResourceFile {
     pub fn resources(&self) -> Vec<Resource> {
         let mut resources: Vec<Resource> = self.queues.iter().cloned().map(Resource::Queue).collect();
         for topic in &self.topics {
-            let alone = DeclaredTopic { subscriptions: Vec::new(), bindings: Vec::new(), ..topic.clone() };
-            resources.extend((!topic.is_external).then_some(Resource::Topic(alone)));
+            resources.extend((!topic.is_external).then(|| Resource::Topic(topic.alone())));
             let subscriptions = topic.subscriptions.iter().cloned();
             resources.extend(subscriptions.map(|one| Resource::Subscription(topic.name.clone(), one)));
             let bindings = topic.bindings.iter().cloned();

@@ -88,6 +88,8 @@ pub struct Plan {
     pub unnamed: Vec<String>,
     /// Resources that the file does not name, and that stay in any case because they belong to gateways.
     pub of_gateways: Vec<String>,
+    /// Resources that exist with another declaration than the file's. They keep theirs, since it is fixed.
+    pub declared_otherwise: Vec<String>,
 }
 
 /// Compares a file with the cluster.
@@ -119,9 +121,12 @@ pub fn plan(
             return Err(format!("{noun} {name:?}: {setting} is not a setting of a {noun}"));
         }
         let Some(resource) = known.remove(&(kind, name.clone())) else {
-            plan.steps.push(ResourceChange::Create(wanted));
+            plan.steps.push(ResourceChange::Create(wanted.with_implied_declaration(file.is_export)));
             continue;
         };
+        if wanted.declaration().is_some() && wanted.declaration() != resource.declaration() {
+            plan.declared_otherwise.push(name.clone());
+        }
         if kind == ResourceKind::Binding && observed.deleted_targets.contains(&name) {
             // A new queue of that name is a different queue, which only a new binding can feed.
             plan.steps.push(ResourceChange::Delete(resource));

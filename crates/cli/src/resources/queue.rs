@@ -1,6 +1,6 @@
 //! Queues and subscriptions in the files of `phalanx apply`.
 
-use phalanx_client::{Extended, Queue, StandaloneSubscription, Subscription};
+use phalanx_client::{Declaration, Extended, Queue, StandaloneSubscription, Subscription};
 use phalanx_formats::settings::{SettingValues, Value};
 
 use crate::annotations::DeclaredAnnotations;
@@ -19,6 +19,8 @@ pub struct DeclaredQueue {
     pub annotations: Option<DeclaredAnnotations>,
     /// For a queue: the queue or topic on whose shard it is created.
     pub colocate_with: Option<String>,
+    /// What it is. This is fixed at creation. `None`: the file does not say.
+    pub declaration: Option<Declaration>,
 }
 
 /// A standalone subscription as a file declares it.
@@ -73,6 +75,7 @@ impl DeclaredQueue {
             settings,
             annotations: DeclaredAnnotations::of(&queue.annotations),
             colocate_with: None,
+            declaration: Some(queue.declaration().clone()),
         }
     }
 
@@ -83,6 +86,7 @@ impl DeclaredQueue {
             settings: SettingValues::of(&subscription.settings()).without_defaults(),
             annotations: DeclaredAnnotations::of(&subscription.annotations),
             colocate_with: None,
+            declaration: Some(subscription.declaration().clone()),
         }
     }
 

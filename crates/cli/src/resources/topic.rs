@@ -1,6 +1,6 @@
 //! Topics and bindings in the files of `phalanx apply`.
 
-use phalanx_client::{Binding, Conditions, Extended, Topic};
+use phalanx_client::{Binding, Conditions, Declaration, Extended, Topic};
 use phalanx_formats::settings::SettingValues;
 use serde::{Deserialize, Serialize};
 
@@ -18,6 +18,8 @@ pub struct DeclaredTopic {
     pub annotations: Option<DeclaredAnnotations>,
     /// The queue or topic on whose shard it is created.
     pub colocate_with: Option<String>,
+    /// What it is. This is fixed at creation. `None`: the file does not say.
+    pub declaration: Option<Declaration>,
     /// Whether a gateway or someone else creates the topic. The file then declares only its subscriptions and
     /// bindings.
     pub is_external: bool,
@@ -53,8 +55,14 @@ impl DeclaredTopic {
             name: topic.name.clone(),
             settings: SettingValues::of(&topic.settings()).without_defaults(),
             annotations: DeclaredAnnotations::of(&topic.annotations),
+            declaration: Some(topic.declaration().clone()),
             ..Self::default()
         }
+    }
+
+    /// The topic without its subscriptions and bindings.
+    pub fn alone(&self) -> Self {
+        Self { subscriptions: Vec::new(), bindings: Vec::new(), ..self.clone() }
     }
 }
 

@@ -10,6 +10,7 @@ use phalanx_levels::Feature;
 use phalanx_proto::v1;
 use serde_json::Value;
 
+use super::declaration::DECLARATION;
 use super::overlays::overlay_level;
 use super::queue::DEAD_LETTER;
 use super::{ResourceFile, ResourceKind};
@@ -32,6 +33,7 @@ pub fn level_of_keys(file: &Value) -> u32 {
 fn level_of_tables(kind: ResourceKind, tables: &Value) -> u32 {
     highest(tables, &|key, value| match key {
         "annotations" => Feature::BaseSettings.level(),
+        DECLARATION => Feature::Declarations.level(),
         "colocate_with" | "external" => Feature::FileSections.level(),
         // The gateways write these tables, so an older command line exports newer settings in them.
         _ if key.starts_with(OVERLAY_KEY) => 1,

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures::stream::{self, StreamExt as _};
 use phalanx_client::Client;
+use phalanx_formats::escape::escape_line;
 use phalanx_formats::format::listed;
 use phalanx_gateway::Protocol;
 use phalanx_gateway::objects::{Change, Definition, ObjectError, ObjectId, Objects, Section};
@@ -66,6 +67,9 @@ impl NamespacePlan {
         }
         observed.of_gateways.extend(of_objects.iter().cloned());
         let mut native = plan(file, &current, &observed, prune).map_err(Failure::new)?;
+        if let Some(names) = export::some_of(native.declared_otherwise.clone()) {
+            note(&format!("kept, since it is fixed at creation: the declaration of {}", escape_line(&names)));
+        }
         // An empty file prunes nothing at all, and fails with a single line.
         if prune && file.spares_stored && !file.is_empty() {
             note("native queues and topics are not pruned: the file has no section queue or topic");

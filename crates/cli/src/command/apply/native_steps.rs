@@ -89,6 +89,7 @@ async fn run_step(admin: &Admin, step: &ResourceChange) -> Result<(), Error> {
 }
 
 async fn create(admin: &Admin, wanted: &Resource) -> Result<(), Error> {
+    let admin = &wanted.declaration().map_or_else(|| admin.clone(), |one| admin.declaring(one.clone()));
     let annotations = wanted.annotations().unwrap_or_default();
     let colocation_target = wanted.colocation_target().unwrap_or_default();
     match wanted {

@@ -5,7 +5,9 @@ use std::collections::BTreeSet;
 use phalanx_client::{
     AccessAction, AccessQuestion, Error, QueueSettings, SubscriptionSettings, TopicSettings,
 };
+use phalanx_formats::escape::escape_line;
 use phalanx_gateway::objects::{PlannedRow, Stored};
+use phalanx_levels::Feature;
 use phalanx_proto::v1;
 use phalanx_server::api::precheck::Refusal;
 use phalanx_server::api::rehearsal::{QuotaShare, Rehearsal};
@@ -13,8 +15,10 @@ use phalanx_server::api::rehearsal::{QuotaShare, Rehearsal};
 use super::namespace_plan::NamespacePlan;
 use super::object_steps::ObjectStep;
 use super::refusals::refused;
+use crate::command::export::some_of;
 use crate::object_kinds::title;
 use crate::resources::{DEAD_LETTER, DeclaredPolicy, DeclaredQueue, Resource, ResourceChange};
+use crate::terminal::output::note;
 
 /// The errors with which the catalog would reject steps.
 pub(super) async fn refusals(plan: &NamespacePlan) -> Result<Vec<String>, Error> {
@@ -93,6 +97,9 @@ async fn copy_of_namespace(plan: &NamespacePlan) -> Result<Rehearsal, Error> {
         [0, 1, 2].map(|index: usize| decisions.get(index).is_some_and(|one| one.is_allowed));
     // The steps need none of these reads, so a failed read only makes the check less complete.
     let level = if sees_level { admin.status().await.map_or(0, |status| status.feature_level) } else { 0 };
+    if level > 0 && !Feature::Declarations.is_in(level) {
+        note_unstored_declarations(plan);
+    }
     let policies = if sees_policies { DeclaredPolicy::read_all(&admin).await.ok() } else { None };
     // A policy may give new queues the `bytes_max` with which they fit the quota.
     let knows_usage = sees_quotas && policies.is_some();
@@ -112,6 +119,18 @@ async fn copy_of_namespace(plan: &NamespacePlan) -> Result<Rehearsal, Error> {
     Ok(rehearsal)
 }
 
+/// Gateways' own creations are treated alike below that level, so the steps are not refused.
+fn note_unstored_declarations(plan: &NamespacePlan) {
+    let declared = plan.native.steps.iter().filter_map(|step| match step {
+        ResourceChange::Create(one) if !one.declaration()?.is_recognised => Some(one.name()),
+        _ => None,
+    });
+    if let Some(names) = some_of(declared.collect()) {
+        let level = Feature::Declarations.level();
+        note(&format!("not stored below feature level {level}: the declaration of {}", escape_line(&names)));
+    }
+}
+
 fn try_step(rehearsal: &mut Rehearsal, step: &ResourceChange) -> Refusal {
     match step {
         ResourceChange::Delete(Resource::Policy(policy)) => rehearsal.delete_policy(&policy.name),
@@ -129,6 +148,7 @@ fn try_step(rehearsal: &mut Rehearsal, step: &ResourceChange) -> Refusal {
 fn put(rehearsal: &mut Rehearsal, resource: &Resource) -> Refusal {
     let annotations =
         resource.annotations().map(|all| v1::Annotations { entries: all.into_iter().collect() });
+    let declaration = resource.declaration_to_wire();
     let colocate_with = resource.colocation_target().unwrap_or_default().to_owned();
     match resource {
         Resource::Queue(one) => rehearsal.queue(v1::CreateQueueRequest {
@@ -136,6 +156,7 @@ fn put(rehearsal: &mut Rehearsal, resource: &Resource) -> Refusal {
             settings: Some(one.settings.to::<QueueSettings>().to_wire()),
             colocate_with,
             annotations,
+            declaration,
             ..Default::default()
         }),
         Resource::Topic(one) => rehearsal.topic(v1::CreateTopicRequest {
@@ -143,17 +164,20 @@ fn put(rehearsal: &mut Rehearsal, resource: &Resource) -> Refusal {
             settings: Some(one.settings.to::<TopicSettings>().to_wire()),
             colocate_with,
             annotations,
+            declaration,
             ..Default::default()
         }),
         Resource::Subscription(topic, one) => rehearsal.subscription(v1::CreateSubscriptionRequest {
             topic: topic.clone(),
             annotations,
+            declaration,
             ..subscription(one)
         }),
         Resource::Standalone(source, _) if !source.namespace.is_empty() => rehearsal.count(&resource.name()),
         Resource::Standalone(source, one) => rehearsal.subscription(v1::CreateSubscriptionRequest {
             source: Some(v1::TopicName { namespace: String::new(), name: source.topic.clone() }),
             annotations,
+            declaration,
             ..subscription(one)
         }),
         Resource::Binding(topic, one) => rehearsal.binding(v1::CreateBindingRequest {

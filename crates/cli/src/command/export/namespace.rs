@@ -8,7 +8,9 @@ use phalanx_host::PROTOCOLS;
 
 use super::{native, secrets, some_of};
 use crate::gateway_data::{Ownership, is_internal};
-use crate::resources::{DeclaredObject, DeclaredPolicy, DeclaredSchedule, POLICY, ResourceFile, SCHEDULE};
+use crate::resources::{
+    DeclaredObject, DeclaredPolicy, DeclaredSchedule, POLICY, Resource, ResourceFile, SCHEDULE,
+};
 use crate::terminal::output::Failure;
 
 #[derive(Default)]
@@ -54,6 +56,7 @@ impl NamespaceExport {
         }
         let advice = if with_secrets { "which only their managers may read" } else { "see --with-secrets" };
         export.left_out.extend(some_of(masked).map(|names| format!("the secrets of {names} ({advice})")));
+        export.file.omit_implied_declarations();
         export.file.declare_level();
         Ok(export)
     }
@@ -71,7 +74,8 @@ impl NamespaceExport {
             Err(error) if error.is_unsupported() || error.needs_feature_level() => BTreeSet::new(),
             records => records?.into_iter().map(|record| record.kind).collect(),
         };
-        let owners: BTreeSet<Ownership> = self.file.resources().iter().map(Ownership::of).collect();
+        let resources = self.file.resources();
+        let owners: BTreeSet<Ownership> = resources.iter().map(Ownership::of).collect();
         let objects = Objects::new(client.clone());
         let mut defined = BTreeSet::new();
         for protocol in PROTOCOLS.0 {
@@ -85,7 +89,12 @@ impl NamespaceExport {
                     self.file.covers.insert(protocol.name.to_owned());
                     self.left_out
                         .extend(export.left_out.iter().map(|what| format!("{}: {what}", protocol.name)));
+                    let foreign = declared_by_others(&resources, protocol.name);
                     for mut definition in export.definitions {
+                        // The gateway would create it with its own declaration, so it stays a native entry.
+                        if definition.stored.iter().any(|stored| foreign.contains(stored.name())) {
+                            continue;
+                        }
                         if secrets::mask_definition(protocol.name, &mut definition, with_secrets) {
                             masked.push(definition.name.clone());
                         }
@@ -106,4 +115,14 @@ impl NamespaceExport {
         self.left_out.extend(of_programs.map(|kinds| format!("the records of programs: {kinds}")));
         Ok(defined)
     }
+}
+
+/// The names of the resources that were declared as native, or by another gateway than `gateway`. Parts are not
+/// among them, because they are meaningless without their object's definition.
+fn declared_by_others(resources: &[Resource], gateway: &str) -> BTreeSet<String> {
+    let is_foreign = |one: &&Resource| {
+        one.declaration().is_some_and(|declared| !declared.is_recognised && declared.gateway != gateway)
+            && matches!(Ownership::of(one), Ownership::Native | Ownership::Defined(_))
+    };
+    resources.iter().filter(is_foreign).map(Resource::name).collect()
 }

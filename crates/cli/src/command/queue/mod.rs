@@ -26,7 +26,7 @@ use serde::Serialize;
 use crate::annotations::{self, DeclaredAnnotations};
 use crate::args::{CommonArgs, OutputFormat, QueueCommand};
 use crate::command::{connect, departures, object};
-use crate::gateway_data::{OwnerJson, check_not_internal, check_not_part};
+use crate::gateway_data::{OwnerJson, check_not_internal, check_not_part, rules_row};
 use crate::settings::{self, SettingsJson};
 use crate::terminal::messages::print;
 use crate::terminal::output::{self, Failure, Outcome, duration, messages, millis, pairs, show, thousands};
@@ -254,6 +254,7 @@ fn info(info: &Extended<QueueInfo>, output: OutputFormat) -> Outcome {
         ];
         let settings = settings::describe(&queue.settings());
         rows.extend(settings.iter().map(|(label, value)| (label.as_str(), value.clone())));
+        rows.extend(rules_row(info.declaration()));
         let mut text = pairs(&rows);
         for line in extra_lines(info) {
             text.push('\n');

@@ -20,7 +20,7 @@ use crate::annotations::{self, DeclaredAnnotations};
 use crate::args::{CommonArgs, OutputFormat, TopicCommand};
 use crate::command::queue::confirm;
 use crate::command::{connect, departures, object, with_create_hint};
-use crate::gateway_data::{OwnerJson, check_not_internal, check_not_part};
+use crate::gateway_data::{OwnerJson, check_not_internal, check_not_part, rules_row};
 use crate::resources::DELETED_PREFIX;
 use crate::settings::SettingsJson;
 use crate::terminal::messages::print;
@@ -192,6 +192,7 @@ fn info(
         ];
         rows.extend(lines.iter().map(|(label, value)| (label.as_str(), value.clone())));
         rows.push(("retained", retention(settings)));
+        rows.extend(rules_row(topic.declaration()));
         let text = pairs(&rows);
         let mut text = [vec![text], annotations::describe(&topic.annotations)].concat().join("\n");
         if !json.subscriptions.is_empty() {

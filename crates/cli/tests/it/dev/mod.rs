@@ -1,5 +1,6 @@
 //! `phalanx dev` as a test suite uses it. Real clients try its gateways in `clients/python/tests/fixture`.
 
+mod declarations;
 mod emulators;
 mod ending;
 mod footprints;
