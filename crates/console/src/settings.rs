@@ -7,13 +7,19 @@ use phalanx_formats::settings::{self, Kind, Setting, SettingValues};
 const COMMON: [&str; 6] = ["lease", "max_deliveries", "dead_letter", "ttl", "length_max", "bytes_max"];
 pub const COMMON_COUNT: usize = COMMON.len();
 
-/// The settings that a queue or a subscription has: the common ones first, and switches last.
+/// The settings that a queue or a subscription has: the common ones first, then the others with their
+/// switches last, then those of gateways.
 pub fn settings_of(is_subscription: bool) -> Vec<&'static Setting> {
     let has_it = |setting: &&Setting| !is_subscription || setting.is_of::<SubscriptionSettings>();
     let mut all: Vec<_> = settings::settings_of::<QueueSettings>().filter(has_it).collect();
     all.sort_by_key(|setting| {
         let rank = COMMON.iter().position(|key| *key == setting.key);
-        (rank.unwrap_or(COMMON_COUNT), setting.kind == Kind::Switch, setting.kind != Kind::Backoff)
+        (
+            rank.unwrap_or(COMMON_COUNT),
+            setting.gateways,
+            setting.kind == Kind::Switch,
+            setting.kind != Kind::Backoff,
+        )
     });
     all
 }
@@ -57,7 +63,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_common_settings_come_first() {
+    fn the_common_settings_come_first_and_those_of_gateways_last() {
+        assert!(settings_of(false).is_sorted_by_key(|setting| setting.gateways.is_some()));
         let keys: Vec<&str> = settings_of(false).iter().map(|setting| setting.key).collect();
         assert_eq!(keys[..COMMON_COUNT], COMMON);
     }

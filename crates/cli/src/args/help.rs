@@ -112,6 +112,17 @@ mod tests {
     }
 
     #[test]
+    fn the_settings_of_gateways_come_after_all_others_and_name_their_gateway() {
+        let commands = ["queue", "subscription", "topic"].map(|noun| [[noun, "create"], [noun, "update"]]);
+        for [noun, verb] in commands.into_iter().flatten().chain([["policy", "put"]]) {
+            let help = help_of(&["phalanx", noun, verb, "--help"]);
+            let mut headings = help.lines().filter(|line| line.ends_with(':') && !line.starts_with(' '));
+            assert_eq!(headings.nth_back(1), Some("Set by gateways:"), "{help}");
+            assert!(help.split_once("Set by gateways:").unwrap().1.contains("Service Bus: "), "{help}");
+        }
+    }
+
+    #[test]
     fn commands_with_many_options_have_them_under_headings() {
         let root = Cli::command();
         let mut pending = vec![&root];

@@ -2,7 +2,7 @@
 
 use maud::{Markup, html};
 use phalanx_client::{AppliedPolicy, Extended, QueueSettings};
-use phalanx_formats::settings::Setting;
+use phalanx_formats::settings::{Category, Setting};
 
 use crate::html::command::ShellCommand;
 use crate::html::text::escape;
@@ -26,6 +26,8 @@ impl SettingsForm<'_> {
         settings.sort_by_key(|setting| Some(setting.flag) != first);
         let (common, rare) = settings.split_at(COMMON_COUNT);
         let has_rare = rare.iter().any(|setting| !self.text(setting).is_empty());
+        let (of_gateways, rare): (Vec<&Setting>, Vec<_>) =
+            rare.iter().partition(|one| one.gateways.is_some());
         let clears_to_default =
             self.changed().any(|(setting, text)| text.is_empty() && setting.off_text().is_none());
         html! {
@@ -33,6 +35,8 @@ impl SettingsForm<'_> {
             details open[has_rare] {
                 summary { "More settings" }
                 div.fields { @for setting in rare { (self.field(setting, false)) } }
+                p.quiet { (Category::Gateways.title()) }
+                div.fields { @for setting in of_gateways { (self.field(setting, false)) } }
             }
             p.quiet {
                 "An empty field follows a policy, or else the default. Write times like 30s, 5m or 7d."
@@ -113,6 +117,7 @@ impl SettingsForm<'_> {
         html! {
             label {
                 (setting.label)
+                @if let Some(gateways) = setting.gateways { " (" (gateways) ")" }
                 @if setting.kind.choices().is_empty() {
                     input name=(setting.flag) value=(text) placeholder=(placeholder) autofocus[has_focus]
                         autocapitalize="none";

@@ -25,6 +25,8 @@ pub enum Category {
     Partitioning,
     /// When the queue, subscription or topic itself is deleted.
     Lifetime,
+    /// What only gateways need, to behave like their originals. No guide teaches these to native programs.
+    Gateways,
 }
 
 impl Category {
@@ -42,6 +44,7 @@ impl Category {
             Self::Forwarding => "Forwarding",
             Self::Partitioning => "Partitioning",
             Self::Lifetime => "Automatic deletion",
+            Self::Gateways => "Set by gateways",
         }
     }
 }

@@ -42,6 +42,8 @@ pub struct Setting {
     pub label: &'static str,
     /// Heading under which `--help` lists the flag.
     pub category: Category,
+    /// The gateways that set it, if its category is [`Category::Gateways`].
+    pub gateways: Option<&'static str>,
     /// Whether the setting is fixed at creation.
     pub is_fixed: bool,
     /// Feature level that the setting requires.
@@ -135,7 +137,11 @@ impl Setting {
     pub fn help<S: SettingsType>(&self) -> String {
         let max = self.max.map(|max| self.kind.number(max).to_string()).unwrap_or_default();
         let help = self.topic_help.filter(|_| S::IS_TOPIC).unwrap_or(self.help);
-        help.replace("{default}", &self.defaults_text(Value::to_string)).replace("{max}", &max)
+        let help = help.replace("{default}", &self.defaults_text(Value::to_string)).replace("{max}", &max);
+        match self.gateways {
+            Some(gateways) => format!("{gateways}: {help}"),
+            None => help,
+        }
     }
 
     /// Whether `value` is the largest that a limit can have, which gateways set where their system has none.

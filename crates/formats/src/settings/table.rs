@@ -323,7 +323,8 @@ pub static SETTINGS: &[Setting] = &[
     },
     Setting {
         label: "No ready messages",
-        category: Category::Limits,
+        category: Category::Gateways,
+        gateways: Some("RabbitMQ"),
         level: Feature::ZeroReadyLimits.level(),
         help: "Allow no message to wait for a consumer. This is a separate flag because --ready-max 0 means \
             no limit",
@@ -332,7 +333,8 @@ pub static SETTINGS: &[Setting] = &[
     },
     Setting {
         label: "No ready bytes",
-        category: Category::Limits,
+        category: Category::Gateways,
+        gateways: Some("RabbitMQ"),
         level: Feature::ZeroReadyLimits.level(),
         help: "Allow only messages with an empty body to wait for a consumer. This is a separate flag \
             because --ready-bytes-max 0 means no limit",
@@ -342,7 +344,8 @@ pub static SETTINGS: &[Setting] = &[
     },
     Setting {
         label: "Evicts only ready messages",
-        category: Category::Limits,
+        category: Category::Gateways,
+        gateways: Some("RabbitMQ"),
         level: Feature::ZeroReadyLimits.level(),
         help: "Apply --overflow only to the limits on ready messages. Sends beyond --length-max or \
             --bytes-max are rejected",
@@ -361,7 +364,8 @@ pub static SETTINGS: &[Setting] = &[
     },
     Setting {
         label: "Retroactive delay",
-        category: Category::Timing,
+        category: Category::Gateways,
+        gateways: Some("SQS"),
         level: Feature::Ends.level(),
         help: "Apply a change of --delay also to messages that are still waiting out that delay",
         guide: "applies a change of `--delay` also to [messages that are still waiting out that \
@@ -392,7 +396,8 @@ pub static SETTINGS: &[Setting] = &[
     },
     Setting {
         label: "Shared receives",
-        category: Category::Consumers,
+        category: Category::Gateways,
+        gateways: Some("RabbitMQ, IBM MQ"),
         level: Feature::DeliverySettings.level(),
         help: "Serve receive calls even while the queue has an exclusive or single active consumer",
         guide: "serves receive calls even while the queue has an exclusive or single active consumer; their \
@@ -401,7 +406,8 @@ pub static SETTINGS: &[Setting] = &[
     },
     Setting {
         label: "Back-off on expiry",
-        category: Category::Retries,
+        category: Category::Gateways,
+        gateways: Some("Pub/Sub"),
         level: Feature::DeliverySettings.level(),
         help: "Apply --backoff also to messages whose lease has expired",
         guide: "applies `--backoff` also to messages whose lease has expired",
@@ -432,7 +438,8 @@ pub static SETTINGS: &[Setting] = &[
     },
     Setting {
         label: "Requires a group",
-        category: Category::Order,
+        category: Category::Gateways,
+        gateways: Some("Service Bus"),
         level: Feature::Holds.level(),
         help: "Send messages without an ordering key to the dead-letter target, if there is one",
         guide: "sends messages without an ordering key to the `--dead-letter` target, if there is one, with \
@@ -450,7 +457,8 @@ pub static SETTINGS: &[Setting] = &[
     },
     Setting {
         label: "Forwarding paused",
-        category: Category::Forwarding,
+        category: Category::Gateways,
+        gateways: Some("Service Bus"),
         level: Feature::NamedTargets.level(),
         help: "Pause forwarding: messages wait instead of going to the target of --forward-to",
         guide: "pauses [forwarding](forwarding.md), so that messages wait; not in a policy",
@@ -458,7 +466,8 @@ pub static SETTINGS: &[Setting] = &[
     },
     Setting {
         label: "Refuses forwarded",
-        category: Category::Forwarding,
+        category: Category::Gateways,
+        gateways: Some("Service Bus"),
         level: Feature::NamedTargets.level(),
         help: "Accept no forwarded messages: queues that forward here act as if their target did not exist",
         guide: "accepts no forwarded messages: queues that [forward](forwarding.md) here act as if their \
@@ -477,7 +486,8 @@ pub static SETTINGS: &[Setting] = &[
     },
     Setting {
         label: "Sends count as use",
-        category: Category::Lifetime,
+        category: Category::Gateways,
+        gateways: Some("Service Bus"),
         level: Feature::Holds.level(),
         help: "Count sends and delayed messages as use, so that they keep --expires from deleting the \
             queue",
@@ -590,6 +600,7 @@ const fn bare(key: &'static str, flag: &'static str, kind: Kind) -> Setting {
         short: None,
         label: "",
         category: Category::Consumers,
+        gateways: None,
         is_fixed: false,
         level: 1,
         guide: "",

@@ -59,6 +59,7 @@ fn every_row_has_its_texts_and_a_flag_that_follows_from_its_key() {
     for setting in SETTINGS {
         assert!(![setting.label, setting.help, setting.guide].contains(&""), "{setting:?}");
         assert_eq!(setting.alias.unwrap_or(setting.flag), setting.key.replace('_', "-"));
+        assert_eq!(setting.gateways.is_some(), setting.category == Category::Gateways, "{setting:?}");
         assert!(!setting.help::<QueueSettings>().contains('{'), "{setting:?}");
     }
 }
