@@ -9,7 +9,7 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
 RUST_TESTS = "crates/memory/tests/it/manual.rs"
-# Its Rust is a template for a new crate, not a program.
+# Its Rust is a gateway, not a program. Each block names its own source.
 TEMPLATE_PAGE = ROOT / "docs/internals/first-change.md"
 FENCE = re.compile(r"^ *```(?P<language>\w*)[^\n]*\n(?P<body>.*?)^ *```", re.M | re.S)
 SOURCE_MARK = re.compile(r"^ *<!-- from: (?P<path>\S+) -->\n", re.M)
