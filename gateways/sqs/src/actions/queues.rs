@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use phalanx_client::{Annotations, Error, Queue};
+use phalanx_gateway::LogLimit;
 use serde_json::json;
 
 use super::attributes::check_dead_letter_queue;
@@ -17,7 +18,7 @@ use crate::wire::Input;
 use crate::wire::errors::{ApiError, QUEUE_NAME_EXISTS};
 use crate::wire::input::invalid_value;
 
-/// Creates a queue. If it exists, only the attributes that the caller gives are compared.
+/// Creates a queue. If it exists, only the attributes and tags that the caller gives are compared.
 pub(super) async fn create(call: &Call, mut input: Input) -> Result<Answer, ApiError> {
     let queue_name = input.required("QueueName")?;
     name::check(&queue_name)?;
@@ -49,13 +50,13 @@ async fn find_or_create(
     let address = &QueueAddress { name: location.name.clone(), ..address.clone() };
     match store::find(&address.client, &address.name).await {
         Err(Error::QueueNotFound { .. }) => {}
-        found => return check_same(call, address, &found?, wanted),
+        found => return check_same(call, address, &found?, wanted, &tags),
     }
     check_dead_letter_queue(call, address, wanted).await?;
     let mut settings = attributes::new_settings(name::is_fifo(&address.name));
     let mut annotations = Annotations::new();
     attributes::apply(wanted, &mut settings, &mut annotations)?;
-    tags::add(tags, &mut annotations)?;
+    tags::add(tags.clone(), &mut annotations)?;
     location.mark(&mut annotations);
     let count = parts::wanted(wanted);
     parts::check(wanted, count)?;
@@ -63,7 +64,7 @@ async fn find_or_create(
         // Somebody else has created it meanwhile.
         Err(Error::AlreadyExists { .. }) => {
             let existing = store::find(&address.client, &address.name).await?;
-            check_same(call, address, &existing, wanted)?;
+            check_same(call, address, &existing, wanted, &tags)?;
         }
         created => created?,
     }
@@ -76,17 +77,31 @@ fn check_same(
     address: &QueueAddress,
     existing: &StoredQueue,
     wanted: &AttributeValues,
+    tags: &BTreeMap<String, String>,
 ) -> Result<(), ApiError> {
+    static IGNORED: LogLimit = LogLimit::new();
     for (name, value) in wanted {
         crate::protections::warn_if_asked_for(name, value);
     }
     let now = attributes::read(existing, &call.arn("sqs", &address.account, &address.name));
-    match attributes::first_difference(&now, wanted) {
-        Some(name) => Err(QUEUE_NAME_EXISTS.with(format!(
-            "A queue already exists with the same name and a different value for attribute {name}"
-        ))),
-        None => Ok(()),
+    let exists =
+        |with: &str| QUEUE_NAME_EXISTS.with(format!("A queue already exists with the same name and {with}"));
+    let with_value = |name: &str| format!("a different value for attribute {name}");
+    if let Some(name) = attributes::first_difference(&now, wanted) {
+        return Err(exists(&with_value(name)));
     }
+    let stored = tags::read(&existing.info.queue.annotations);
+    let lacks_tag = tags.iter().any(|(key, value)| stored.get(key.as_str()) != Some(value));
+    let lack = attributes::first_without_effect(existing, wanted).map(with_value);
+    let Some(lack) = lack.or(lacks_tag.then(|| "different tags".to_owned())) else { return Ok(()) };
+    // Releases have accepted this for the queues of their time.
+    if !existing.is_recognised {
+        return Err(exists(&lack));
+    }
+    if let Some(silent) = IGNORED.admit() {
+        tracing::warn!(queue = address.name, silent, "CreateQueue has left an existing queue with {lack}");
+    }
+    Ok(())
 }
 
 pub(super) async fn delete(call: &Call, mut input: Input) -> Result<Answer, ApiError> {

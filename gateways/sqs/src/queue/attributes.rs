@@ -370,6 +370,15 @@ pub fn first_difference(existing: &AttributeValues, wanted: &AttributeValues) ->
     wanted.iter().find(|(name, value)| !is_equal(name, value)).map(|(name, _)| *name)
 }
 
+/// The first of the wanted attributes that a queue of another protocol reports, and does not act on.
+pub(crate) fn first_without_effect(existing: &StoredQueue, wanted: &AttributeValues) -> Option<&'static str> {
+    let is_asked = |name| wanted.get(name).is_some_and(|value| !value.is_empty() && value != "false");
+    let reasons = &existing.info.queue.settings.dead_letter_on;
+    let keeps_exhausted = !reasons.is_empty() && !reasons.contains(&DeadLetterReason::MaxDeliveries);
+    let lacks = [("FifoQueue", existing.extra.ignore_groups), ("RedrivePolicy", keeps_exhausted)];
+    lacks.into_iter().find(|(name, is_lacking)| *is_lacking && is_asked(*name)).map(|(name, _)| name)
+}
+
 /// The value of an attribute that is kept with the queue.
 fn kept<'a>(stored: &'a StoredQueue, name: &str) -> Option<&'a str> {
     stored.text(&format!("{ANNOTATION}{name}"))

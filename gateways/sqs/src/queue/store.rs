@@ -2,9 +2,10 @@
 //! know, such as tags.
 
 use phalanx_client::{Annotations, Client, Error, Extended, ExtraQueueSettings, QueueInfo, QueueSettings};
+use phalanx_gateway::has_relayed_dead_letters;
 
 use crate::declarations;
-use crate::wire::errors::ApiError;
+use crate::wire::errors::{ApiError, INVALID_ATTRIBUTE_VALUE};
 
 /// Attempts of a change while others change the same queue.
 const UPDATE_ATTEMPTS_MAX: u32 = 8;
@@ -15,6 +16,8 @@ pub struct StoredQueue {
     /// Settings, annotations and counts.
     pub info: QueueInfo,
     pub(crate) extra: ExtraQueueSettings,
+    /// Whether it is from below feature level 11.
+    pub(crate) is_recognised: bool,
 }
 
 impl StoredQueue {
@@ -30,8 +33,9 @@ impl StoredQueue {
 /// # Errors
 /// [`Error::QueueNotFound`].
 pub async fn find(client: &Client, name: &str) -> Result<StoredQueue, Error> {
-    let Extended { base: info, extra, .. } = client.admin().extended().queue_info(name).await?;
-    Ok(StoredQueue { info, extra })
+    let found = client.admin().extended().queue_info(name).await?;
+    let is_recognised = found.declaration().is_recognised;
+    Ok(StoredQueue { info: found.base, extra: found.extra, is_recognised })
 }
 
 /// Creates a queue.
@@ -65,22 +69,22 @@ pub async fn update(
     name: &str,
     change: impl Fn(&mut QueueSettings, &mut Annotations) -> Result<(), ApiError>,
 ) -> Result<(), ApiError> {
-    update_with(client, name, |extra, _| extra, change).await
+    update_with(client, name, false, change).await
 }
 
-/// Updates a queue, and also gives it the settings of feature level 9 that a new queue has.
-pub(crate) async fn update_and_adopt(
+/// Updates a queue so that a new retention also reaches the messages that it holds.
+pub(crate) async fn update_retention(
     client: &Client,
     name: &str,
     change: impl Fn(&mut QueueSettings, &mut Annotations) -> Result<(), ApiError>,
 ) -> Result<(), ApiError> {
-    update_with(client, name, as_in_sqs, change).await
+    update_with(client, name, true, change).await
 }
 
 async fn update_with(
     client: &Client,
     name: &str,
-    change_extra: fn(ExtraQueueSettings, &str) -> ExtraQueueSettings,
+    sets_retention: bool,
     change: impl Fn(&mut QueueSettings, &mut Annotations) -> Result<(), ApiError>,
 ) -> Result<(), ApiError> {
     let admin = client.admin();
@@ -91,10 +95,24 @@ async fn update_with(
         let mut annotations = queue.annotations.clone();
         change(&mut settings, &mut annotations)?;
         attempts_left -= 1;
-        let mut extra = change_extra(queue.extra.clone(), name);
+        let has_new_target = settings.dead_letter != queue.settings.dead_letter;
+        if has_new_target && has_relayed_dead_letters(&queue.settings) {
+            return Err(INVALID_ATTRIBUTE_VALUE.with(
+                "Invalid value for the parameter RedrivePolicy. Reason: Another protocol routes the dead \
+                 letters of this queue. Change that through its own API.",
+            ));
+        }
+        let mut extra = queue.extra.clone();
+        // An older queue gets what a new one has. In any other, these settings are an operator's choice.
+        let is_older = queue.declaration().is_recognised;
+        if sets_retention && is_older {
+            extra = as_in_sqs(extra, name);
+        }
+        extra.ttl_retroactive |= sets_retention;
         // It counts for the change that sets it, so queues need not have it before.
         extra.delay_retroactive |= super::name::is_fifo(name) && settings.delay != queue.settings.delay;
-        extra.targets_by_name |= super::attributes::has_redrive_policy(&annotations);
+        extra.targets_by_name |=
+            (is_older || has_new_target) && super::attributes::has_redrive_policy(&annotations);
         let update = write_settings(Extended::new(settings, extra), |settings| {
             admin.extended().update_queue(name, settings, Some(annotations.clone()), Some(queue.version))
         });

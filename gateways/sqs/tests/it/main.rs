@@ -11,6 +11,7 @@ mod golden;
 mod messages;
 mod namesakes;
 mod objects;
+mod others_settings;
 mod queues;
 mod regions;
 mod restore;

@@ -23,6 +23,7 @@ pub(in crate::sns) const STALENESS_MAX: Duration = Duration::from_millis(100);
 pub(in crate::sns) const KEY_CHARS: usize = 18;
 /// Has a backlog's filter once more, because reading a single subscription does not give it.
 const FILTER_ANNOTATION: &str = "sns.filter";
+const OWN_ANNOTATIONS: [&str; 2] = [FILTER_ANNOTATION, FEEDS_ANNOTATION];
 pub(in crate::sns) const NO_MESSAGES: &str = "exists(pending) and not exists(pending)";
 /// The time without a relay after which the relay of another node takes over.
 pub(super) const RELAY_RESUME: Duration = Duration::from_secs(2);
@@ -136,13 +137,16 @@ impl Store {
             let Some(newest) = newest.filter(|newest| newest.id == subscription.id) else {
                 return Ok(());
             };
-            let (settings, annotations) = backlog_settings(&newest, &newest.backlog_filter());
-            if [FILTER_ANNOTATION, FEEDS_ANNOTATION]
-                .iter()
-                .all(|key| backlog.annotations.get(*key) == annotations.get(*key))
-            {
+            let (wanted, own) = backlog_settings(&newest, &newest.backlog_filter());
+            if OWN_ANNOTATIONS.iter().all(|key| backlog.annotations.get(*key) == own.get(*key)) {
                 return Ok(());
             }
+            // The rest may be an operator's. If it is newer than `backlog`, the update fails by its version.
+            let stored = admin.extended().subscription(topic, &name).await?.base;
+            let settings = SubscriptionSettings { filter: wanted.filter, ..stored.settings };
+            let mut annotations = stored.annotations;
+            annotations.retain(|key, _| !OWN_ANNOTATIONS.contains(&key.as_str()));
+            annotations.extend(own);
             match admin
                 .update_subscription_with(topic, &name, settings, Some(annotations), Some(backlog.version))
                 .await

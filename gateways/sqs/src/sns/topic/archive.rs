@@ -33,12 +33,15 @@ pub(super) fn implied_settings(annotations: &Annotations) -> TopicSettings {
     settings
 }
 
-/// Changes the retention with the policy. A longer retention that an operator has set stays.
+/// Changes the retention with the policy. A longer retention that an operator has set stays, and so do limits
+/// that were lowered after the archive began.
 pub(super) fn follow(before: &Annotations, after: &Annotations, settings: &mut TopicSettings) {
     if period(before).is_some_and(|period| settings.retain == Some(period)) {
-        settings.retain = None;
-        settings.retain_bytes = None;
-        settings.length_max = None;
+        settings.retain = period(after);
+        if settings.retain.is_none() {
+            settings.retain_bytes = None;
+            settings.length_max.take_if(|length| *length == ARCHIVE_MESSAGES_MAX);
+        }
     }
     if let Some(period) = period(after).filter(|period| !retains_for(settings, *period)) {
         settings.retain = Some(period);

@@ -5,6 +5,7 @@
 
 use futures::future::try_join_all;
 use phalanx_client::{AccessAction, Error, unix_ms};
+use phalanx_gateway::edit_subscription;
 use phalanx_levels::Feature;
 use tokio::time::{Instant, sleep};
 
@@ -103,9 +104,13 @@ impl Store {
     /// Leaves a copy of the backlog without a relay, which would drop the messages.
     async fn keep_for_operator(&self, successor: Subscription) -> Result<(), Error> {
         let Some(kept) = self.copy_backlog(successor, AttributeTexts::new()).await? else { return Ok(()) };
-        let (settings, annotations) = backlog_settings(&kept, NO_MESSAGES);
+        let (wanted, own) = backlog_settings(&kept, NO_MESSAGES);
         let (topic, name) = kept.backlog_parts();
-        self.0.admin().update_subscription_with(topic, &name, settings, Some(annotations), None).await?;
+        edit_subscription(&self.0.admin(), topic, &name, |settings, annotations| {
+            settings.filter.clone_from(&wanted.filter);
+            annotations.extend(own.clone());
+        })
+        .await?;
         let backlog = kept.backlog();
         tracing::warn!(
             namespace = self.0.namespace(),
