@@ -14,7 +14,7 @@ use phalanx_client::{
     SubscriptionStart, TopicName,
 };
 use phalanx_gateway::quote::filter_string;
-use phalanx_gateway::{Caller, LogLimit};
+use phalanx_gateway::{Caller, LogLimit, edit_subscription};
 use phalanx_gateway_amqp10_kit::connection::Link;
 use phalanx_gateway_amqp10_kit::sql::split_options;
 use phalanx_gateway_amqp10_kit::topics::{self, TREE};
@@ -221,7 +221,8 @@ async fn create_or_update(
     let settings = settings_for(&admin.standalone_subscription(&found.subscription.name).await?, topic)?;
     if let Some(feed) = feed {
         if feed.subscription.settings().filter != settings.filter {
-            Box::pin(admin.extended().update_subscription("", &name, settings, None, None)).await?;
+            edit_subscription(&admin, "", &name, |stored, _| stored.filter.clone_from(&settings.filter))
+                .await?;
         }
         return Ok(());
     }

@@ -16,9 +16,10 @@ use std::time::Duration;
 
 use phalanx_amqp10_wire::{Attach, Source, Symbol};
 use phalanx_client::{
-    AccessAction, Error as ClientError, Peek, ResourceKind, StandaloneSubscription, SubscriptionStart,
-    TopicName,
+    AccessAction, Annotations, Error as ClientError, Extended, Peek, ResourceKind, StandaloneSubscription,
+    SubscriptionSettings, SubscriptionStart, TopicName,
 };
+use phalanx_gateway::edit_subscription;
 use phalanx_gateway_amqp10_kit::connection::Link;
 use phalanx_gateway_amqp10_kit::mq_address::MqAddress;
 use phalanx_gateway_amqp10_kit::names::{Node, TEMPORARY_TOPIC_PREFIX, TEMPORARY_TREE};
@@ -234,37 +235,37 @@ async fn join(
     if !request.annotation.definition.shared {
         catalog::outwait_dead_consumer(&client, &found.subscription.name).await.map_err(explain)?;
     }
-    let mut settings = found.subscription.settings();
-    let mut annotations = None;
+    let mut corrected = None;
     if has_properties_in_topic(request, &found) {
         access::require_creator_or(scope, AccessAction::Manage, &found)?;
-        let corrected = request.settings(scope, TREE).await?;
-        // Only dotted wildcards are in the filter. Otherwise it stays, so its selector keeps its meaning.
-        if settings.pattern.is_empty() || corrected.pattern.is_empty() {
-            settings.filter = corrected.filter;
-        }
-        settings.pattern = corrected.pattern;
-        annotations.insert(found.subscription.annotations.clone()).extend(request.annotation.write());
+        corrected = Some(request.settings(scope, TREE).await?);
     }
     // The publisher's mark depends on its user too, so a further user adds its own to the filter.
     let no_local = stored::no_local_filter(scope, true);
-    let lacks_mark = request.annotation.definition.no_local
-        && !access::is_creator(scope, &found)
-        && !settings.filter.contains(&no_local);
-    if lacks_mark {
-        settings.filter = format!("{} and ({no_local})", settings.filter);
-    }
-    // No subscriber shortens the time that another one relies on.
-    let lives_longer = request.lifetime.outlasts(&settings);
-    if lives_longer {
-        request.lifetime.apply(&mut settings);
-    }
-    if lives_longer || lacks_mark || annotations.is_some() {
+    let needs_mark = request.annotation.definition.no_local && !access::is_creator(scope, &found);
+    let change = |settings: &mut Extended<SubscriptionSettings>, annotations: &mut Annotations| {
+        if let Some(corrected) = &corrected {
+            // Only dotted wildcards are in the filter. Otherwise it stays, so its selector keeps its meaning.
+            if settings.pattern.is_empty() || corrected.pattern.is_empty() {
+                settings.filter.clone_from(&corrected.filter);
+            }
+            settings.pattern.clone_from(&corrected.pattern);
+            annotations.extend(request.annotation.write());
+        }
+        if needs_mark && !settings.filter.contains(&no_local) {
+            settings.filter = format!("{} and ({no_local})", settings.filter);
+        }
+        // No subscriber shortens the time that another one relies on.
+        if request.lifetime.outlasts(settings) {
+            request.lifetime.apply(settings);
+        }
+    };
+    // Most subscribers change nothing, and need no further read.
+    let mut settings = found.subscription.settings();
+    change(&mut settings, &mut Annotations::new());
+    if corrected.is_some() || settings != found.subscription.settings() {
         let admin = client.admin().only_uid(found.subscription.uid);
-        admin
-            .extended()
-            .update_subscription("", &found.subscription.name, settings, annotations, None)
-            .await?;
+        edit_subscription(&admin, "", &found.subscription.name, change).await?;
     }
     Ok(found)
 }
