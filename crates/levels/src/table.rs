@@ -281,4 +281,8 @@ features! {
     /// RabbitMQ: a dead-letter exchange passes on the private headers of other protocols, and all gateways
     /// know the header with a message's first origin.
     CarriedHeaders = 11,
+    /// A message can have an effective priority below its own, and below 0.
+    EffectivePriorities = 11,
+    /// AMQP 1.0: the queues that links create get `DLQ` and `ExpiryQueue`, or the rules that a record names.
+    LinkQueues = 11,
 }

@@ -56,11 +56,21 @@ traits! {
     IgnoresCase = 9, "ignores_case",
     /// The priority of a message does not change when it is delivered.
     IgnoresPriority = 10, "ignores_priority",
+    /// All priorities below 5 count as 0, and all others as 5, as in a quorum queue of RabbitMQ.
+    TwoPriorities = 11, "two_priorities",
 }
 
-/// A set of [`Trait`]s.
+/// Begins the name of [`Traits::priority_max`], which its value ends.
+const PRIORITY_MAX_PREFIX: &str = "priority_max=";
+
+/// A set of [`Trait`]s, and the one trait that has a value. It consists of bytes, so that it needs no padding
+/// in a queue.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub struct Traits(u16);
+pub struct Traits {
+    flags: [u8; 2],
+    /// 0 = none.
+    priority_max: u8,
+}
 
 impl Trait {
     /// The trait that has this [name](Self::name).
@@ -74,29 +84,66 @@ impl Traits {
     /// The set with these stored bits. Those of no trait are left out.
     #[must_use]
     pub fn from_bits(bits: u32) -> Self {
-        Trait::ALL.iter().copied().filter(|one| bits & (1 << *one as u32) != 0).collect()
+        let flags: Self = Trait::ALL.iter().copied().filter(|one| bits & (1 << *one as u32) != 0).collect();
+        Self { priority_max: (bits >> u16::BITS) as u8, ..flags }
     }
 
     /// The stored form of the set.
     #[must_use]
     pub fn bits(self) -> u32 {
-        self.0.into()
+        u32::from(u16::from_le_bytes(self.flags)) | u32::from(self.priority_max) << u16::BITS
     }
 
     /// Whether the set has this trait.
     #[inline]
     #[must_use]
     pub fn has(self, wanted: Trait) -> bool {
-        self.0 & (1 << wanted as u16) != 0
+        u16::from_le_bytes(self.flags) & (1 << wanted as u16) != 0
     }
 
     /// The set with one more trait, if `is_present`.
     #[must_use]
     pub fn with(self, added: Trait, is_present: bool) -> Self {
-        Self(self.0 | (u16::from(is_present) << added as u16))
+        let flags = u16::from_le_bytes(self.flags) | (u16::from(is_present) << added as u16);
+        Self { flags: flags.to_le_bytes(), ..self }
     }
 
-    /// The traits in the set.
+    /// The priority that all higher ones count as, like `x-max-priority` of RabbitMQ.
+    #[inline]
+    #[must_use]
+    pub fn priority_max(self) -> Option<u8> {
+        (self.priority_max != 0).then_some(self.priority_max)
+    }
+
+    /// The set with a [highest priority](Self::priority_max). With 0, it ignores priorities.
+    #[must_use]
+    pub fn with_priority_max(self, priority_max: u8) -> Self {
+        Self { priority_max, ..self }.with(Trait::IgnoresPriority, priority_max == 0)
+    }
+
+    /// Whether a priority can count as another one.
+    #[must_use]
+    pub fn limits_priorities(self) -> bool {
+        self.has(Trait::IgnoresPriority) || self.has(Trait::TwoPriorities) || self.priority_max != 0
+    }
+
+    /// The set as the API and exported files have it.
+    #[must_use]
+    pub fn names(self) -> Vec<String> {
+        let valued = self.priority_max().map(|max| format!("{PRIORITY_MAX_PREFIX}{max}"));
+        self.iter().map(|one| one.name().to_owned()).chain(valued).collect()
+    }
+
+    /// The set with one more of the [names](Self::names). `None` if that is unknown.
+    #[must_use]
+    pub fn with_named(self, name: &str) -> Option<Self> {
+        match name.strip_prefix(PRIORITY_MAX_PREFIX) {
+            Some(max) => Some(self.with_priority_max(max.parse().ok()?)),
+            None => Some(self.with(Trait::named(name)?, true)),
+        }
+    }
+
+    /// The traits in the set that have no value.
     pub fn iter(self) -> impl Iterator<Item = Trait> {
         Trait::ALL.iter().copied().filter(move |one| self.has(*one))
     }
@@ -111,6 +158,17 @@ impl FromIterator<Trait> for Traits {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_highest_priority_keeps_its_stored_bits_and_its_name() {
+        let traits = Traits::from_iter([Trait::TwoPriorities]).with_priority_max(200);
+        assert_eq!(traits.bits(), 200 << 16 | 1 << 11);
+        assert_eq!(Traits::from_bits(traits.bits()), traits);
+        let names = traits.names();
+        assert_eq!(names, ["two_priorities", "priority_max=200"]);
+        assert_eq!(names.iter().try_fold(Traits::default(), |all, name| all.with_named(name)), Some(traits));
+        assert_eq!(traits.with_named("priority_max=256"), None);
+    }
 
     #[test]
     fn each_trait_is_found_again_by_its_name_and_by_its_bit() {

@@ -19,6 +19,7 @@ mod members;
 mod messages;
 mod moves;
 mod policies;
+pub mod priority;
 mod records;
 mod restore;
 mod schedules;

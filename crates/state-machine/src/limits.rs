@@ -125,6 +125,8 @@ pub(crate) const COUNTER_END: u64 = 1 << 60;
 pub(crate) const SEQUENCE_END: Sequence = 1 << 58;
 /// Highest priority of a message; the lowest is 0.
 pub const PRIORITY_MAX: u32 = 255;
+/// Lowest [effective priority](crate::command::priority) of a message.
+pub const PRIORITY_MIN: i32 = -9;
 
 /// Maximum number of subscriptions of one topic.
 pub const SUBSCRIPTIONS_MAX: usize = 10_000;

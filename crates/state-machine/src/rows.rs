@@ -424,7 +424,8 @@ pub struct QueueRow {
     /// Messages that became dead letters of another queue, ever.
     #[prost(uint64, tag = "41")]
     pub dead_letter_total: u64,
-    /// Topics only: the sequence after the last message that had a priority; 0 = none had.
+    /// Topics only: the sequence after the last message that had a priority; 0 = none had. After a
+    /// negative one, it is `Sequence::MAX`.
     #[prost(uint64, tag = "31")]
     pub priority_end: Sequence,
     /// Messages that were dropped to make room, ever.

@@ -15,10 +15,10 @@ pub(crate) fn topic() -> Declaration {
 
 /// What waits for a subscription of SNS.
 pub(crate) fn backlog() -> Declaration {
-    SqsGateway::declaration("backlog", &[])
+    SqsGateway::declaration("backlog", &[Trait::IgnoresPriority])
 }
 
 /// What still waits for a subscription whose topic was deleted.
 pub(crate) fn last_backlog() -> Declaration {
-    SqsGateway::declaration("backlog", &[Trait::Successor])
+    SqsGateway::declaration("backlog", &[Trait::Successor, Trait::IgnoresPriority])
 }

@@ -4,7 +4,7 @@
 //! from below feature level 11. Instead, an entry that looks like such an object is created as a recognised
 //! one, and a native object that only looks so gets the key.
 
-use phalanx_client::{Declaration, QueueSettings, Trait};
+use phalanx_client::{Declaration, QueueSettings, Trait, Traits};
 use phalanx_proto::v1;
 use phalanx_server::api::recognition::{QueueKind, Recognition, TOPIC_TREE_NAME};
 use serde::{Deserialize, Serialize};
@@ -35,17 +35,18 @@ impl DeclarationForm {
         Self {
             gateway: declaration.gateway.clone(),
             kind: declaration.kind.clone(),
-            traits: declaration.traits.iter().map(|one| one.name().to_owned()).collect(),
+            traits: declaration.traits.names(),
         }
     }
 
     /// Fails for an unknown trait, since the object would behave differently without it.
     pub(super) fn parse(&self) -> Result<Declaration, String> {
-        let known = |name: &String| {
-            Trait::named(name).ok_or_else(|| format!("{DECLARATION}: this version knows no trait {name:?}"))
+        let known = |all: Traits, name: &String| {
+            all.with_named(name).ok_or_else(|| format!("{DECLARATION}: this version knows no trait {name:?}"))
         };
-        let traits = self.traits.iter().map(known).collect::<Result<Vec<_>, _>>()?;
-        Ok(Declaration::new(&self.gateway, &self.kind, traits))
+        let mut declaration = Declaration::new(&self.gateway, &self.kind, []);
+        declaration.traits = self.traits.iter().try_fold(Traits::default(), known)?;
+        Ok(declaration)
     }
 }
 

@@ -48,7 +48,7 @@ impl Declaration {
         v1::Declaration {
             gateway: self.gateway.clone(),
             kind: self.kind.clone(),
-            traits: self.traits.iter().map(|one| one.name().to_owned()).collect(),
+            traits: self.traits.names(),
             is_recognised: self.is_recognised,
         }
     }
@@ -58,7 +58,7 @@ impl Declaration {
         let Some(v1::Declaration { gateway, kind, traits, is_recognised }) = declaration else {
             return Self::recognised();
         };
-        let traits = traits.iter().filter_map(|name| Trait::named(name)).collect();
+        let traits = traits.iter().fold(Traits::default(), |all, name| all.with_named(name).unwrap_or(all));
         Self { gateway, kind, traits, is_recognised }
     }
 }

@@ -1,6 +1,6 @@
 //! Converts declarations between `phalanx.v1` and the catalog (ADR 0096).
 
-use phalanx_levels::{Trait, Traits};
+use phalanx_levels::Traits;
 use phalanx_proto::v1;
 use phalanx_state_machine::catalog::QueueEntry;
 use phalanx_state_machine::command::{Annotations, CreateQueue, Declaration};
@@ -15,15 +15,14 @@ const WORD_BYTES_MAX: usize = 64;
 /// What a row is, as clients read it.
 #[must_use]
 pub fn declaration_to_proto(entry: &QueueEntry) -> v1::Declaration {
-    let names = |traits: Traits| traits.iter().map(|one| one.name().to_owned()).collect();
     match &entry.declaration {
         Some(declared) => v1::Declaration {
             gateway: declared.gateway.clone(),
             kind: declared.kind.clone(),
-            traits: names(declared.traits()),
+            traits: declared.traits().names(),
             is_recognised: false,
         },
-        None => v1::Declaration { traits: names(entry.traits()), is_recognised: true, ..Default::default() },
+        None => v1::Declaration { traits: entry.traits().names(), is_recognised: true, ..Default::default() },
     }
 }
 
@@ -46,11 +45,11 @@ pub(super) fn declaration_from_proto(
             return Err(status::invalid(field, why));
         }
     }
-    let known = |name: &String| {
+    let known = |all: Traits, name: &String| {
         let why =
             || format!("has \"{:.WORD_BYTES_MAX$}\", which is no trait", name.escape_debug().to_string());
-        Trait::named(name).ok_or_else(|| status::invalid("declaration.traits", why()))
+        all.with_named(name).ok_or_else(|| status::invalid("declaration.traits", why()))
     };
-    let trait_bits = traits.iter().map(known).collect::<Result<Traits, Status>>()?.bits();
+    let trait_bits = traits.iter().try_fold(Traits::default(), known)?.bits();
     Ok(Some(Declaration { gateway: gateway.clone(), kind: kind.clone(), trait_bits }))
 }

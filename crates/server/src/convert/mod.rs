@@ -7,6 +7,7 @@
 use bytes::Bytes;
 use phalanx_proto::v1;
 use phalanx_state_machine::catalog::{PolicyShare, QueueEntry, QueueState};
+use phalanx_state_machine::command::priority;
 use phalanx_state_machine::ids::Id128;
 use phalanx_state_machine::limits::OUTBOX_PREFIX;
 use phalanx_state_machine::machine::{ConsumerInfo, QueueInfo};
@@ -47,6 +48,12 @@ pub fn dedup_hash(id: &str) -> Option<Id128> {
     let hash = Sha256::digest(id.as_bytes());
     let half: [u8; 16] = hash[..16].try_into().expect("SHA-256 has 32 bytes");
     Some(Id128::from_bytes(half))
+}
+
+/// The stored form of a message's [effective priority](priority).
+#[must_use]
+pub fn effective_priority(message: &v1::Message) -> u32 {
+    priority::of_message(message.priority, message.headers.get(priority::HEADER).map(|value| &value[..]))
 }
 
 /// The hash of a deduplication id in a partitioned queue. Ordering groups may be in different parts, so an id

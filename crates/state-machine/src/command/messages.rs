@@ -68,8 +68,8 @@ pub struct DeliveryOptions {
     /// wall-clock time if the message waits for one.
     #[prost(uint64, tag = "4")]
     pub expires_ms: TimestampMs,
-    /// Messages with a higher priority are delivered first; at most
-    /// [`PRIORITY_MAX`](crate::limits::PRIORITY_MAX).
+    /// The [effective priority](super::priority); at most [`PRIORITY_MAX`](crate::limits::PRIORITY_MAX).
+    /// Messages with a higher one are delivered first.
     #[prost(uint32, tag = "5")]
     pub priority: u32,
 }

@@ -8,8 +8,9 @@
 use bytes::Bytes;
 use prost::Message as _;
 
+use crate::command::priority;
 use crate::ids::Sequence;
-use crate::limits::{GROUP_KEY_BYTES_MAX, PRIORITY_MAX};
+use crate::limits::GROUP_KEY_BYTES_MAX;
 use crate::queue::body_bytes;
 use crate::queue::collections::seq_map::CHUNK;
 use crate::rows::{LostBody, PageMessage, PageRow};
@@ -33,7 +34,7 @@ pub fn replacement_page(first: Sequence, end: Sequence, remains: &Bytes) -> Byte
 
 fn is_plausible(page: &PageRow, count: u32) -> bool {
     let fits = |one: &PageMessage| {
-        one.offset < count && one.group.len() <= GROUP_KEY_BYTES_MAX && one.priority <= PRIORITY_MAX
+        one.offset < count && one.group.len() <= GROUP_KEY_BYTES_MAX && priority::is_valid(one.priority)
     };
     page.messages.first().is_some_and(|message| message.offset == 0)
         && page.messages.is_sorted_by(|one, next| one.offset < next.offset)

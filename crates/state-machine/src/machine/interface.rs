@@ -116,7 +116,7 @@ pub struct QueueInfo {
     /// Enqueue time of the oldest message, machine time, ms.
     pub oldest_enqueued_ms: Option<TimestampMs>,
     /// Each priority that has a deliverable message, highest first, with the enqueue time of its first such
-    /// message.
+    /// message. Each negative one shows as a further 0.
     pub offered: Vec<(u32, TimestampMs)>,
     /// Sequence of the next message.
     pub next_sequence: Sequence,

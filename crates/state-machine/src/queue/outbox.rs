@@ -164,7 +164,7 @@ impl Queue {
                 deliver_at_ms: 0,
                 expires_ms: 0,
                 by_wall_clock: false,
-                priority: if is_transit { 0 } else { slot.priority() },
+                priority: if is_transit { 0 } else { slot.priority().cast_unsigned() },
                 transfer_info: Some(mark),
             };
             (number == first || bytes <= bytes_max).then_some(message)

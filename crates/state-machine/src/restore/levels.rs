@@ -5,6 +5,8 @@ use bytes::Bytes;
 use phalanx_levels::Feature;
 
 use super::decode;
+use crate::command::priority;
+use crate::ids::Sequence;
 use crate::limits::MessageLimits;
 use crate::machine::LoadError;
 use crate::reply::{LeaveReason, ParkReason};
@@ -17,6 +19,7 @@ type UsesFeature = fn(Table, &Bytes) -> Result<bool, LoadError>;
 
 /// Each feature, and its name in an error.
 const FEATURES: &[(Feature, &str, UsesFeature)] = &[
+    (Feature::EffectivePriorities, "negative priorities", has_negative_priorities),
     (Feature::GroupModes, "group modes and ordered acks", needs_group_modes_level),
     (Feature::Ends, "fixed expiries, retroactive settings and dead letters at a receive", needs_ends_level),
     (Feature::MessageLimits, "high priorities, large states and header changes", needs_message_limits_level),
@@ -66,6 +69,21 @@ fn needs_ends_level(table: Table, value: &Bytes) -> Result<bool, LoadError> {
         Table::PageStates => {
             let row: PageStateRow = decode(value, "state row")?;
             row.messages.iter().any(|message| message.parked && message.expires_ms != 0)
+        }
+        _ => false,
+    })
+}
+
+fn has_negative_priorities(table: Table, value: &Bytes) -> Result<bool, LoadError> {
+    Ok(match table {
+        Table::Queue => {
+            let row: QueueRow = decode(value, "queue row")?;
+            row.priority_end == Sequence::MAX
+                || row.rounds.iter().any(|round| priority::is_negative(round.priority))
+        }
+        Table::Pages => {
+            let row: PageRow = decode(value, "page row")?;
+            row.messages.iter().any(|message| priority::is_negative(message.priority))
         }
         _ => false,
     })

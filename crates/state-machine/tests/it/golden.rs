@@ -20,6 +20,7 @@ mod logs;
 mod machines;
 mod options;
 mod parts;
+mod priorities;
 mod promotion;
 mod room;
 mod rows;
@@ -111,6 +112,7 @@ fn golden_files_are_all_checked_by_some_test() {
     known.extend(declarations::NAMES.map(str::to_owned));
     known.extend(forwarding::NAMES.map(str::to_owned));
     known.extend(parts::NAMES.map(str::to_owned));
+    known.extend(priorities::NAMES.map(str::to_owned));
     known.extend(standalone::NAMES.map(str::to_owned));
     known.extend(holds::NAMES.map(str::to_owned));
     known.extend(shards::NAMES.map(str::to_owned));

@@ -16,7 +16,7 @@ use phalanx_levels::Feature;
 use phalanx_proto::codec::{self, Shaped as _};
 use phalanx_proto::encoded::{MessageFields, MessageView};
 use phalanx_proto::v1;
-use phalanx_state_machine::command::{DeliveryOptions, NewMessage};
+use phalanx_state_machine::command::{DeliveryOptions, NewMessage, priority};
 use phalanx_state_machine::ids::TimestampMs;
 use phalanx_state_machine::limits::MessageLimits;
 use phalanx_state_machine::reply::Delivery;
@@ -30,7 +30,7 @@ use super::limits::{
     DEDUPLICATION_ID_BYTES_MAX, GROUP_BYTES_MAX, HEADER_NAME_BYTES_MAX, HEADERS_BYTES_MAX, HEADERS_MAX,
     OLDER_HEADERS_MAX, ROUTING_KEY_BYTES_MAX, SEND_MESSAGES_MAX,
 };
-use crate::convert::dedup_hash;
+use crate::convert::{dedup_hash, effective_priority};
 use crate::replica::payload_headers;
 use crate::replica::payloads::SpilledPayloads;
 use crate::routing::catalog_reader::known_level;
@@ -118,15 +118,15 @@ pub fn store_checked(messages: &[Bytes], body_bytes_max: u64) -> Result<Vec<NewM
     let mut buffer = BytesMut::with_capacity(messages.iter().map(Bytes::len).sum());
     let mut stored = Vec::with_capacity(messages.len());
     for (position, encoded) in messages.iter().enumerate() {
-        let fields = view_of(encoded)?.fields;
-        check_body(position, fields.body.len(), body_bytes_max)?;
+        let view = view_of(encoded)?;
+        check_body(position, view.fields.body.len(), body_bytes_max)?;
         buffer.extend_from_slice(encoded);
-        stored.push(new_message(&fields, buffer.split().freeze()));
+        stored.push(new_message(&view.fields, priority_of_view(&view), buffer.split().freeze()));
     }
     Ok(stored)
 }
 
-/// Validates one encoded message, and returns its fields and the bytes to store.
+/// Validates one encoded message, and returns its view and the bytes to store.
 ///
 /// If the encoding has anything that the checks would miss, such as unknown fields or a duplicate header, the
 /// message is decoded and encoded again. `rewritten` then owns the bytes to store.
@@ -135,7 +135,7 @@ fn checked_fields<'a>(
     encoded: &'a Bytes,
     queue_path: &str,
     rewritten: &'a mut Option<Bytes>,
-) -> Result<(MessageFields<'a>, &'a Bytes), Status> {
+) -> Result<(MessageView<'a>, &'a Bytes), Status> {
     let (view, encoded) = match MessageView::parse(encoded) {
         Some(view) if view.has_distinct_headers(COMPARED_HEADERS_MAX) => (view, encoded),
         _ => {
@@ -148,7 +148,7 @@ fn checked_fields<'a>(
     };
     check_message(position, &view.fields, view.headers())?;
     verify_checksum(position, &view.fields, queue_path)?;
-    Ok((view.fields, encoded))
+    Ok((view, encoded))
 }
 
 fn view_of(checked: &[u8]) -> Result<MessageView<'_>, Status> {
@@ -308,15 +308,15 @@ pub fn accept_each(
     let mut accepted = Vec::with_capacity(messages.len());
     for (position, encoded) in messages.into_iter().enumerate() {
         let mut rewritten = None;
-        let (fields, encoded) = checked_fields(position, &encoded, queue_path, &mut rewritten)?;
-        check_body(position, fields.body.len())?;
+        let (view, encoded) = checked_fields(position, &encoded, queue_path, &mut rewritten)?;
+        check_body(position, view.fields.body.len())?;
         let payload = if shares_frame {
             encoded.clone()
         } else {
             buffer.extend_from_slice(encoded);
             buffer.split().freeze()
         };
-        accepted.push(new_message(&fields, payload));
+        accepted.push(new_message(&view.fields, priority_of_view(&view), payload));
     }
     Ok(accepted)
 }
@@ -333,23 +333,28 @@ pub fn new_messages(messages: &[v1::Message], body_bytes_max: u64) -> Result<Vec
     let mut buffer = BytesMut::with_capacity(messages.iter().map(v1::Message::encoded_len).sum());
     let encoded = messages.iter().map(|message| {
         message.encode_raw(&mut buffer);
-        new_message(&message.into(), buffer.split().freeze())
+        new_message(&message.into(), effective_priority(message), buffer.split().freeze())
     });
     Ok(encoded.collect())
 }
 
-fn new_message(fields: &MessageFields<'_>, payload: Bytes) -> NewMessage {
+fn priority_of_view(view: &MessageView<'_>) -> u32 {
+    let header = view.headers().find(|(name, _)| *name == priority::HEADER.as_bytes());
+    priority::of_message(view.fields.priority, header.map(|(_, value)| value))
+}
+
+fn new_message(fields: &MessageFields<'_>, priority: u32, payload: Bytes) -> NewMessage {
     NewMessage {
         payload,
         group: Bytes::copy_from_slice(fields.group),
         dedup_hash: dedup_hash(fields.deduplication_id),
-        options: delivery_options(fields),
+        options: delivery_options(fields, priority),
     }
 }
 
 /// Extracts the delay, expiry and priority of a message. Returns `None` for the usual message that sets none.
-fn delivery_options(message: &MessageFields<'_>) -> Option<Box<DeliveryOptions>> {
-    let MessageFields { delay_ms, deliver_at_ms, ttl_ms, priority, .. } = *message;
+fn delivery_options(message: &MessageFields<'_>, priority: u32) -> Option<Box<DeliveryOptions>> {
+    let MessageFields { delay_ms, deliver_at_ms, ttl_ms, .. } = *message;
     let options = DeliveryOptions { delay_ms, deliver_at_ms, ttl_ms, expires_ms: 0, priority };
     (options != DeliveryOptions::default()).then(|| Box::new(options))
 }

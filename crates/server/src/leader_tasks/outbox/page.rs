@@ -291,10 +291,11 @@ async fn read_page(
             _ => None,
         };
         let dedup_hash = id.and_then(|id| target.dedup_hash(&id, &next.group));
+        let priority = target.priority(next.priority, decoded);
         let payload =
             with_ttl_max(payload, if is_forwarded(&next) { target.forwarded_ttl_ms_max } else { 0 });
         let source = SourcePosition::new(&page.source_name, page.source, next.sequence);
-        let OutboxMessage { number: sequence, group, priority, transfer_info: mark, .. } = next;
+        let OutboxMessage { number: sequence, group, transfer_info: mark, .. } = next;
         // The headers show wall-clock times, while the state machine stores machine time.
         let mark = mark.map(|mark| TransferInfo {
             left_ms: wall.wall_ms(mark.left_ms),

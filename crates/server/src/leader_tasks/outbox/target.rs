@@ -1,5 +1,6 @@
 //! Looks up the target of a route in the catalog.
 
+use phalanx_proto::v1;
 use phalanx_state_machine::catalog::{Catalog, QueueEntry, QueueState};
 use phalanx_state_machine::ids::{QueueUid, RaftGroupId};
 use tonic::Status;
@@ -23,9 +24,17 @@ pub(super) struct TargetSettings {
     pub(super) dead_letters_ungrouped: bool,
     /// Whether the source dead-letters the messages that it cannot forward.
     pub(super) dead_letters_rejected: bool,
+    /// Whether the source knows only what priorities count as there, so that the target needs those of the
+    /// payloads.
+    pub(super) restores_priorities: bool,
 }
 
 impl TargetSettings {
+    /// The stored priority of a message for the target. `in_source` is what it has counted as so far.
+    pub(super) fn priority(&self, in_source: u32, message: impl FnOnce() -> v1::Message) -> u32 {
+        if self.restores_priorities { convert::effective_priority(&message()) } else { in_source }
+    }
+
     pub(super) fn dedup_hash(&self, id: &str, group: &[u8]) -> Option<phalanx_state_machine::ids::Id128> {
         let hash = convert::dedup_hash(id)?;
         Some(if self.is_part { convert::dedup_hash_in_group(hash, group) } else { hash })
@@ -53,7 +62,11 @@ pub(super) fn target_shard(
                 Err(status::new(Reason::QueueGone, "the target's topic does not accept moved messages"))
             }
             Some(entry) => {
-                let source = catalog.and_then(|catalog| catalog.queue(source)).map(|row| &row.settings);
+                let source = catalog.and_then(|catalog| catalog.queue(source));
+                // A gateway only passes messages on, in the order in which they have left.
+                let restores_priorities =
+                    !entry.is_internal() && source.is_some_and(|row| row.traits().limits_priorities());
+                let source = source.map(|row| &row.settings);
                 let dead_letters_rejected = source.is_some_and(|source| {
                     source.targets_by_name && source.dead_letter_uid != 0 && !source.dead_letter_deleted
                 });
@@ -68,6 +81,7 @@ pub(super) fn target_shard(
                         is_part: entry.part().is_some(),
                         dead_letters_ungrouped: entry.settings.requires_group && dead_letters_rejected,
                         dead_letters_rejected,
+                        restores_priorities,
                     },
                 ))
             }

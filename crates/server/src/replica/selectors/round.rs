@@ -136,7 +136,7 @@ impl Round<'_> {
     fn pick(&mut self, search: &Search, consumer: Id128, count_max: usize) -> Vec<Sequence> {
         // Until the scan is complete, take only the highest priority: an unexamined message might outrank any
         // other match.
-        let priority_min = if self.is_complete(search) { 0 } else { self.view.highest_priority() };
+        let priority_min = if self.is_complete(search) { i32::MIN } else { self.view.highest_priority() };
         let scan = self.scans.of(&search.selector);
         self.plan.is_behind |= scan.end < self.view.end();
         self.plan.needs_command |= self.view.end() < self.view.waiting_end();

@@ -151,7 +151,7 @@ impl Queue {
         let options = DeliveryOptions {
             delay_ms: Some(0),
             ttl_ms,
-            priority: slot.priority(),
+            priority: slot.priority().cast_unsigned(),
             ..DeliveryOptions::default()
         };
         Some(NewMessage {

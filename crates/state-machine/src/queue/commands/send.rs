@@ -9,7 +9,7 @@
 //! digest. So changing such a text needs a new feature level.
 
 use super::duplicates::BatchIds;
-use crate::command::{NewMessage, Send};
+use crate::command::{DeliveryOptions, NewMessage, Send, priority};
 use crate::ids::{Id128, Sequence, TimestampMs};
 use crate::limits::{
     BODY_BYTES_MAX, DROPS_PER_COMMAND_MAX, GROUP_KEY_BYTES_MAX, MessageLimits, SEND_BYTES_MAX,
@@ -236,6 +236,9 @@ impl Queue {
         }
         let limits = MessageLimits::at(now.level);
         let payload_max = body_bytes_max + limits.overhead_bytes;
+        let has_unknown_priority = |options: &DeliveryOptions| {
+            priority::at_level(options.priority, now.level).cast_unsigned() != options.priority
+        };
         let mut total = 0_u64;
         for message in &send.messages {
             let NewMessage { payload, group, dedup_hash: dedup, .. } = message;
@@ -252,7 +255,7 @@ impl Queue {
             if *dedup == Some(Id128 { hi: 0, lo: 0 }) {
                 return invalid("an id of zero is no identity".into());
             }
-            if message.options.as_deref().is_some_and(|options| options.priority > limits.priority) {
+            if message.options.as_deref().is_some_and(has_unknown_priority) {
                 return invalid(format!("a priority above {}", limits.priority));
             }
             self.check_delay(message, now)?;
@@ -362,6 +365,12 @@ impl Queue {
         self.append(send, SendPlan { routes, ..SendPlan::default() }, now);
     }
 
+    /// What a message's priority counts as here.
+    #[inline]
+    pub(in crate::queue) fn effective_priority(&self, wanted: i32) -> i32 {
+        priority::in_queue(wanted, self.traits())
+    }
+
     /// Carries out a plan. Adjacent messages that have only a payload are appended as one *run*, to share
     /// lookups.
     fn append(&mut self, send: &Send, plan: SendPlan, now: ApplyTime) -> Sent {
@@ -391,8 +400,9 @@ impl Queue {
             }
             let options = message.options.as_deref();
             let until = self.waits_until(options, now);
-            let priority =
-                options.map_or(0, |options| options.priority.min(MessageLimits::at(now.level).priority));
+            let priority = options.map_or(0, |options| {
+                self.effective_priority(priority::at_level(options.priority, now.level))
+            });
             let is_scheduled = until.is_some() && self.schedules_new(message, &plan.routes, now);
             let is_asking = until.is_some() && Self::asks_to_be_overtaken(message, now.level);
             // The time to live starts when the delay ends. A TTL of 0 means none, so 1 ms stands for a TTL
@@ -416,7 +426,8 @@ impl Queue {
                 self.messages.set_schedule_mark(sequence, ScheduleMark::Scheduled);
             }
             if priority != 0 {
-                ranked_end = sequence + 1;
+                // Every later message comes before one with a negative priority.
+                ranked_end = if priority < 0 { Sequence::MAX } else { ranked_end.max(sequence + 1) };
             }
         }
         // This queue is only the outbox of a transaction. The leader transfers the messages to the other

@@ -19,7 +19,7 @@ impl Queue {
     /// Like [`Self::next_unreserved`], but as if the messages after `last` had not arrived yet.
     pub(in crate::queue) fn next_unreserved_through(&mut self, last: Sequence) -> Option<Rank> {
         let priority_max = self.messages.first_unreserved()?.priority();
-        let highest = (0..=priority_max)
+        let highest = (self.messages.lowest_priority()..=priority_max)
             .rev()
             .filter_map(|priority| self.messages.first_unreserved_of(priority))
             .find(|head| head.sequence() <= last)?;
@@ -29,7 +29,7 @@ impl Queue {
     /// The message to deliver next: `highest`, the one that ranks first, unless it is another message's turn.
     #[inline]
     pub(in crate::queue) fn apply_priority_burst(&self, highest: Rank) -> Rank {
-        if self.settings().priority_burst == 0 || highest.priority() == 0 {
+        if self.settings().priority_burst == 0 || highest.priority() == self.messages.lowest_priority() {
             return highest;
         }
         self.burst_override(highest).unwrap_or(highest)
@@ -39,8 +39,8 @@ impl Queue {
     /// when the burst is used up, the oldest of them all.
     #[cold]
     fn burst_override(&self, highest: Rank) -> Option<Rank> {
-        let heads =
-            (0..=highest.priority()).filter_map(|priority| self.messages.first_unreserved_of(priority));
+        let heads = (self.messages.lowest_priority()..=highest.priority())
+            .filter_map(|priority| self.messages.first_unreserved_of(priority));
         let is_new = |rank: &Rank| self.messages.get(rank.sequence()).is_none_or(|slot| slot.attempts == 0);
         let oldest = heads.min_by_key(|rank| (is_new(rank), rank.sequence()))?;
         (!is_new(&oldest) || self.priority_turn >= self.settings().priority_burst).then_some(oldest)

@@ -94,7 +94,7 @@ impl Queue {
         let mut note = |rank: Rank, slot: Slot| {
             first.entry(Reverse(rank.priority())).or_insert((rank, slot.enqueued_ms));
         };
-        for priority in (0..=self.messages.highest_priority()).rev() {
+        for priority in (self.messages.lowest_priority()..=self.messages.highest_priority()).rev() {
             let earliest = self.messages.first_unreserved_of(priority);
             let slot = earliest.and_then(|rank| Some((rank, self.messages.get(rank.sequence())?)));
             slot.into_iter().for_each(|(rank, slot)| note(rank, slot));
@@ -104,8 +104,12 @@ impl Queue {
         let ahead = topic.is_some_and(|topic| topic.has_priority_from(next));
         let steps = if ahead { PEEK_STEPS_MAX } else { 1 };
         for (sequence, slot) in topic.into_iter().flat_map(|topic| self.waiting_from(topic, 0)).take(steps) {
-            note(Rank::new(slot.priority(), 0, sequence), slot);
+            note(Rank::new(self.effective_priority(slot.priority()), 0, sequence), slot);
         }
-        first.into_iter().map(|(Reverse(priority), (_, enqueued_ms))| (priority, enqueued_ms)).collect()
+        let shown = |priority: i32| u32::try_from(priority).unwrap_or(0);
+        first
+            .into_iter()
+            .map(|(Reverse(priority), (_, enqueued_ms))| (shown(priority), enqueued_ms))
+            .collect()
     }
 }

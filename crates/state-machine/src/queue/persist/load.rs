@@ -122,7 +122,7 @@ impl QueueLoader {
             }
             Table::Pages if self.queue.subscription().is_some() => {
                 let topic = topic.map(|topic| &topic.messages);
-                self.messages.load_references(parse_number(suffix)?, value, topic)
+                self.messages.load_references(parse_number(suffix)?, value, topic, self.queue.traits())
             }
             Table::Pages => self.messages.load_page(parse_number(suffix)?, value, resident_left),
             Table::PageStates => self.messages.load_page_state(parse_number(suffix)?, value),

@@ -61,7 +61,8 @@ impl Queue {
         }
         // Otherwise a steady flow of higher priorities would hold back the messages that the leader has seen
         // forever.
-        let mut behind = (0..first.priority()).filter_map(|lower| self.messages.first_unreserved_of(lower));
+        let mut behind = (self.messages.lowest_priority()..first.priority())
+            .filter_map(|lower| self.messages.first_unreserved_of(lower));
         behind.any(|rank| rank.sequence() < unseen_from).then_some(run)
     }
 }

@@ -11,12 +11,12 @@ use crate::queue::store::messages::Rank;
 #[derive(Debug, Default)]
 pub struct MatchSet {
     /// A bit mask of messages for each (priority, chunk).
-    pub(super) masks: BTreeMap<(Reverse<u32>, u64), u64>,
+    pub(super) masks: BTreeMap<(Reverse<i32>, u64), u64>,
 }
 
 impl MatchSet {
     /// Records whether a message matches.
-    pub fn set(&mut self, priority: u32, sequence: Sequence, matches: bool) {
+    pub fn set(&mut self, priority: i32, sequence: Sequence, matches: bool) {
         let key = (Reverse(priority), chunk_of(sequence));
         if matches {
             *self.masks.entry(key).or_default() |= bit_of(sequence);
@@ -39,7 +39,8 @@ impl MatchSet {
     ) -> Vec<Sequence> {
         let mut found = Vec::new();
         let highest = self.masks.keys().next().map_or(0, |(Reverse(priority), _)| *priority);
-        for priority in (0..=highest).map(Reverse) {
+        let lowest = self.masks.keys().next_back().map_or(0, |(Reverse(priority), _)| *priority);
+        for priority in (lowest..=highest).map(Reverse) {
             let masks = self.masks.range((priority, chunk_of(from))..=(priority, u64::MAX));
             let all = masks.flat_map(|((_, chunk), mask)| bits(*mask).map(|at| first_in_chunk(*chunk) + at));
             found.extend(all.filter(|sequence| *sequence >= from && is_live(*sequence)).take(count_max));

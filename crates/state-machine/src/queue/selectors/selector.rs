@@ -31,7 +31,7 @@ pub struct ScannedMessage {
     /// Its position.
     pub sequence: Sequence,
     /// The priority by which the queue orders it.
-    pub priority: u32,
+    pub priority: i32,
     attributes: Attributes,
     fields: Fields,
 }
@@ -79,7 +79,7 @@ impl Selector {
 impl ScannedMessage {
     /// Decodes a payload; `None` if it is not a valid message.
     #[must_use]
-    pub fn decode(seen: &PeekedMessage, priority: u32, payload: &Bytes, wall: WallClock) -> Option<Self> {
+    pub fn decode(seen: &PeekedMessage, priority: i32, payload: &Bytes, wall: WallClock) -> Option<Self> {
         let mut attributes = Attributes::of(payload).ok()?;
         if let Some(changes) = &seen.header_changes {
             attributes.change_headers(changes);

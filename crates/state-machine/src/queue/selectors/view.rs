@@ -109,17 +109,17 @@ impl<'a> SelectorView<'a> {
 
     /// The priority of a message; `None` unless it is live.
     #[must_use]
-    pub fn priority_of(&self, sequence: Sequence) -> Option<u32> {
+    pub fn priority_of(&self, sequence: Sequence) -> Option<i32> {
         self.queue.messages.get(sequence).map(|slot| slot.priority())
     }
 
     /// An upper bound on the offered priorities. A match with it goes first, whichever later messages turn
     /// out to match.
     #[must_use]
-    pub fn highest_priority(&self) -> u32 {
+    pub fn highest_priority(&self) -> i32 {
         // Of what a subscription has yet to pull, its topic knows only whether there is any priority.
         if self.queue.has_waiting() && self.topic.is_some_and(|topic| topic.has_priority_from(self.end())) {
-            return PRIORITY_MAX;
+            return self.queue.effective_priority(PRIORITY_MAX.cast_signed());
         }
         self.queue.messages.highest_priority()
     }
@@ -185,7 +185,7 @@ impl<'a> SelectorView<'a> {
         consumer: Id128,
         mode: GroupMode,
         count_max: usize,
-        priority_min: u32,
+        priority_min: i32,
         excluded: &BTreeSet<Sequence>,
     ) -> Vec<Sequence> {
         let number = self.queue.consumers.number_of(consumer);

@@ -17,7 +17,7 @@ pub(in crate::queue) struct Definition {
     /// Namespace and name in one allocation, which keeps a queue in its size class of the allocator.
     full_name: Box<str>,
     /// It shares one word with the next two fields, for the same reason. The catalog keeps it below 256.
-    namespace_bytes: u16,
+    namespace_bytes: u8,
     declared_traits: Option<Traits>,
     traits: Traits,
     version: u64,
@@ -34,9 +34,9 @@ fn resolve(requested: QueueSettings) -> (Option<Box<QueueSettings>>, QueueSettin
 }
 
 /// Namespace and name in one string, and the length of the namespace.
-fn full_name(put: &PutQueue) -> (Box<str>, u16) {
+fn full_name(put: &PutQueue) -> (Box<str>, u8) {
     let full_name = [put.namespace.as_str(), put.name.as_str()].concat().into();
-    (full_name, u16::try_from(put.namespace.len()).unwrap_or(0))
+    (full_name, u8::try_from(put.namespace.len()).unwrap_or(0))
 }
 
 impl Definition {

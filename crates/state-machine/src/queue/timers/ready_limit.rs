@@ -114,7 +114,8 @@ impl Queue {
     /// Evicts as if the new messages had come one by one, and returns how many. Otherwise a high priority at
     /// the end of a batch would be evicted for the messages before it, even if it fits.
     fn evict_by_arrival(&mut self, new_count: u64, now: ApplyTime) -> usize {
-        if self.is_fair() || self.messages.first_unreserved().is_none_or(|highest| highest.priority() == 0) {
+        let lowest = self.messages.lowest_priority();
+        if self.is_fair() || self.messages.first_unreserved().is_none_or(|first| first.priority() == lowest) {
             return 0;
         }
         let arrivals: Vec<(Sequence, u64)> = self

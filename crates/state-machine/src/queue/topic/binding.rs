@@ -67,7 +67,7 @@ impl Queue {
             let by_wall_clock = slot.state == SlotState::DelayedByWallClock;
             let expires_ms = topic.messages.expires_ms(sequence).unwrap_or(0);
             let payload = topic.messages.payload(sequence, &slot);
-            let priority = slot.priority();
+            let priority = slot.priority().cast_unsigned();
             fits.then(|| OutboxMessage {
                 number,
                 sequence,

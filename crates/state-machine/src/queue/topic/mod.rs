@@ -82,7 +82,8 @@ pub(crate) struct Topic {
     compact: Option<LatestByKey>,
     /// The state for offsets; `None` until the topic gets an `Append` or is trimmed.
     log: Option<Box<RecordLog>>,
-    /// The sequence after the last message that had a priority; 0 = none.
+    /// The sequence after the last message that had a priority; 0 = none. After a negative one, it is
+    /// `Sequence::MAX`.
     priority_end: Sequence,
     /// Which subscriptions get the messages of the last publish.
     routes: Routes,

@@ -164,7 +164,8 @@ impl Topic {
             row.trimmed_to <= kept && kept <= retained && retained <= row.next_sequence,
             "a topic retains more than it has",
         )?;
-        ensure(row.priority_end <= row.next_sequence, "a message that was never published has a priority")?;
+        let is_published = row.priority_end <= row.next_sequence || row.priority_end == u64::MAX;
+        ensure(is_published, "a message that was never published has a priority")?;
         let compacted_from = row.record_log.map_or(0, |log| log.compacted_from);
         let compacted_from_max = if self.compact.is_some() { retained } else { 0 };
         ensure(compacted_from <= compacted_from_max, "compaction begins where it cannot")?;

@@ -9,7 +9,7 @@
 
 use std::collections::BTreeMap;
 
-use phalanx_levels::Feature;
+use phalanx_levels::{Feature, Trait};
 
 use super::backlog_ttl::BacklogTtl;
 use super::chunk_masks;
@@ -246,7 +246,7 @@ impl Queue {
             enqueued_ms: slot.enqueued_ms,
             until,
             expires_ms,
-            priority: slot.priority(),
+            priority: self.effective_priority(slot.priority()),
             is_tombstone: false,
             may_be_overtaken: self.may_be_overtaken(slot.is_overtaken()),
             tenant: None,
@@ -285,6 +285,9 @@ impl Queue {
     /// Pulls the waiting messages up to the last one with a priority, since that may come first, as many as
     /// one command may. While there are more, the first of those that were pulled is offered.
     pub(in crate::queue) fn pull_prioritized(&mut self, context: &mut ApplyContext<'_>, budget: &mut usize) {
+        if self.traits().has(Trait::IgnoresPriority) {
+            return;
+        }
         let ranked_end = context.topic.as_deref().and_then(Self::topic).map_or(0, |topic| topic.priority_end);
         let before = self.messages.next_sequence();
         while self.messages.next_sequence() < ranked_end && self.pull(context, budget) {}

@@ -59,7 +59,17 @@ fn any_message(random: &mut Rng) -> NewMessage {
     let options = DeliveryOptions {
         delay_ms: random.chance(30).then_some(100),
         ttl_ms: *random.pick(&[0, 0, 700]),
-        priority: *random.pick(&[0, 0, 1, 2, 31, 32, 255]),
+        priority: *random.pick(&[
+            0,
+            0,
+            1,
+            2,
+            31,
+            32,
+            255,
+            (-1_i32).cast_unsigned(),
+            (-9_i32).cast_unsigned(),
+        ]),
         ..DeliveryOptions::default()
     };
     NewMessage {

@@ -14,6 +14,7 @@ mod levels;
 mod mixed;
 mod model;
 mod ordered_acks;
+mod priorities;
 mod returns;
 mod selectors;
 
@@ -111,6 +112,15 @@ impl World {
 
     /// The level of a machine never falls, so it must begin at a lower one.
     fn at_level(level: u32, is_subscription: bool, settings: QueueSettings) -> Self {
+        let mut world = Self::empty(level, is_subscription);
+        let kind = if is_subscription { QueueKind::Subscription } else { QueueKind::Queue };
+        let source = is_subscription.then(|| Source { topic: TOPIC, ..Source::default() });
+        world.put(UID, kind, QueueSettings { lease_ms: LEASE_MS, ..settings }, source);
+        world
+    }
+
+    /// It has only the topic.
+    fn empty(level: u32, is_subscription: bool) -> Self {
         let mut world = Self {
             driver: Driver { level, ..Driver::new(SHARD) },
             replica: Machine::new(SHARD),
@@ -125,9 +135,6 @@ impl World {
             QueueSettings { keep_scheduled: true, ..QueueSettings::default() },
             None,
         );
-        let kind = if is_subscription { QueueKind::Subscription } else { QueueKind::Queue };
-        let source = is_subscription.then(|| Source { topic: TOPIC, ..Source::default() });
-        world.put(UID, kind, QueueSettings { lease_ms: LEASE_MS, ..settings }, source);
         world
     }
 

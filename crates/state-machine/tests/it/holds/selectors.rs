@@ -71,7 +71,7 @@ fn a_selector_that_matches_everything_gets_the_order_of_a_receive() {
                 Some(Box::new(DeliveryOptions { priority, delay_ms, ..DeliveryOptions::default() }));
             let group = *random.pick(&["", "", "a", "b", "c"]);
             sent.push(NewMessage { options, ..message(group, 0) });
-            matches.set(priority, sequence, true);
+            matches.set(priority.cast_signed(), sequence, true);
         }
         plain.send_all(sent.clone());
         selective.send_all(sent);

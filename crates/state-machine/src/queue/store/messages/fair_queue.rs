@@ -51,7 +51,7 @@ impl FairShare {
 #[derive(Clone, Copy)]
 pub(in crate::queue) struct Vacancy {
     share: FairShare,
-    priority: u32,
+    priority: i32,
     move_up: MoveUp,
 }
 
@@ -70,7 +70,7 @@ enum MoveUp {
 }
 
 impl Vacancy {
-    pub(super) fn after_delivery(share: FairShare, priority: u32) -> Self {
+    pub(super) fn after_delivery(share: FairShare, priority: i32) -> Self {
         Self { share, priority, move_up: MoveUp::ToNextRound }
     }
 }
@@ -80,7 +80,7 @@ pub(super) struct Rounds {
     shares: BTreeMap<Sequence, FairShare>,
     /// Messages that have a round, by tenant and round.
     by_tenant: BTreeMap<(u64, u64), Sequence>,
-    /// The highest round that a message was delivered from, by priority.
+    /// The highest round that a message was delivered from, by stored priority.
     reached: BTreeMap<u32, u64>,
     /// Sum of the hashes of all shares and of `reached`.
     pub(super) hash_sum: u64,
@@ -136,14 +136,14 @@ impl Rounds {
     }
 
     /// Gives a message that has become deliverable the next round of its tenant.
-    pub(super) fn assign_round(&mut self, sequence: Sequence, tenant: u64, priority: u32) {
+    pub(super) fn assign_round(&mut self, sequence: Sequence, tenant: u64, priority: i32) {
         let last = self.by_tenant.range((tenant, 0)..=(tenant, u64::MAX)).next_back();
         let last = last.map_or(0, |((_, round), _)| *round);
         self.put(sequence, FairShare { tenant, round: last.max(self.reached(priority)) + 1 });
     }
 
-    fn reached(&self, priority: u32) -> u64 {
-        self.reached.get(&priority).copied().unwrap_or(0)
+    fn reached(&self, priority: i32) -> u64 {
+        self.reached.get(&priority.cast_unsigned()).copied().unwrap_or(0)
     }
 
     /// The message that moves up when its tenant vacates a round, and its new share. Only messages after the
@@ -168,9 +168,9 @@ impl Rounds {
     }
 
     /// Advances the reached round to that of a message that is being delivered.
-    pub(super) fn record_delivery(&mut self, share: Option<FairShare>, priority: u32) {
+    pub(super) fn record_delivery(&mut self, share: Option<FairShare>, priority: i32) {
         if let Some(FairShare { round, .. }) = share.filter(|share| share.round > self.reached(priority)) {
-            self.put_reached(RoundRow { priority, round });
+            self.put_reached(RoundRow { priority: priority.cast_unsigned(), round });
         }
     }
 
@@ -250,13 +250,13 @@ impl Queue {
     }
 
     /// The tenant of a message in a fair queue.
-    pub(in crate::queue) fn tenant_of(&self, payload: &Bytes, priority: u32) -> u64 {
+    pub(in crate::queue) fn tenant_of(&self, payload: &Bytes, priority: i32) -> u64 {
         let header = self.settings().fair_by.as_str();
         // A message that does not decode counts as one without the header.
         let attributes =
             Some(payload).filter(|_| !header.is_empty()).and_then(|all| Attributes::of(all).ok());
         let value = attributes.as_ref().and_then(|attributes| attributes.header(header));
         let value = value.map_or(0, |value| digest::bytes(value));
-        digest::words(56, &[u64::from(priority), value]).max(1)
+        digest::words(56, &[u64::from(priority.cast_unsigned()), value]).max(1)
     }
 }

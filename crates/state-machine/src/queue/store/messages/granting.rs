@@ -55,8 +55,8 @@ impl Messages {
         let Some(fresh) = fresh else { return Run::of(first) };
         let others = [reserved, self.ungrouped_ready.first(), self.group_heads.first(), self.first_urgent()];
         // A fresh message is ahead of one with a priority only on its `priority_burst` turn, and that is for
-        // one message.
-        if others.iter().flatten().any(|rank| rank.priority() > 0) {
+        // one message. One with a negative priority may have its turn after any lease.
+        if others.iter().flatten().any(|rank| rank.priority() > 0) || self.lowest_priority() < 0 {
             return Run::of(first);
         }
         // Messages with a round rank after all fresh ones, so only those without one can end the run.

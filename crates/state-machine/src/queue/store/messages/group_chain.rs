@@ -37,9 +37,9 @@ impl Messages {
         chain.tail = sequence;
         if before == 0 {
             chain.head = sequence;
-            chain.priority_min = u8::MAX;
+            chain.priority_min = i16::MAX;
         }
-        chain.priority_min = chain.priority_min.min(slot.priority() as u8);
+        chain.priority_min = chain.priority_min.min(slot.priority() as i16);
         let is_next = chain.first_unleased == 0;
         if is_next {
             chain.first_unleased = sequence;

@@ -50,7 +50,7 @@ pub(in crate::queue) struct GroupChain {
     /// Whether the leased message is an overtaken one. If so, nothing else of the group is offered.
     pub(super) holds_overtaken: bool,
     /// A lower bound on the priorities in the chain.
-    pub(super) priority_min: u8,
+    pub(super) priority_min: i16,
     /// The number of the consumer that has the leases; 0 while nothing is leased.
     pub(in crate::queue) holder: u64,
     /// Where the next message is currently registered, so that it can be unregistered.

@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use phalanx_canary::Canary;
+use phalanx_levels::Traits;
 
 use super::delayed::DueTime;
 use super::fair_queue::FairShare;
@@ -19,11 +20,11 @@ use super::load_chains::ChainProgress;
 use super::outbox::Outbox;
 use super::slot::{Slot, SlotFlags, SlotState, base_hash, body_bytes};
 use super::{MessageOrder, Messages, rows};
+use crate::command::priority;
 use crate::ids::{Sequence, Token};
 use crate::invariants::ensure;
 use crate::limits::{
-    COUNTER_END, FIRST_TOKEN_MAX, GROUP_KEY_BYTES_MAX, MESSAGE_RECORDS_MAX, PAST_DELIVERIES_MAX,
-    PRIORITY_MAX, SEQUENCE_END,
+    COUNTER_END, FIRST_TOKEN_MAX, GROUP_KEY_BYTES_MAX, MESSAGE_RECORDS_MAX, PAST_DELIVERIES_MAX, SEQUENCE_END,
 };
 use crate::machine::LoadError;
 use crate::queue::collections::seq_map::{CHUNK, bit_of, bits, chunk_of};
@@ -65,7 +66,7 @@ impl MessagesLoader {
         )?;
         ensure((1..TOKEN_END).contains(&row.next_token), "a token beyond all bounds")?;
         ensure(row.last_outbox_number < COUNTER_END, "a counter beyond all bounds")?;
-        let fits = |row: &RoundRow| row.priority <= PRIORITY_MAX && (1..COUNTER_END).contains(&row.round);
+        let fits = |row: &RoundRow| priority::is_valid(row.priority) && (1..COUNTER_END).contains(&row.round);
         let rises = row.rounds.windows(2).all(|pair| pair[0].priority < pair[1].priority);
         ensure(rises && row.rounds.iter().all(fits), "rounds beyond all bounds")?;
         let mut messages = Messages {
@@ -161,7 +162,7 @@ impl MessagesLoader {
             let payload_bytes =
                 u32::try_from(message.payload.len()).map_err(|_| "a payload that is too long")?;
             ensure(message.group.len() <= GROUP_KEY_BYTES_MAX, "a group key that is too long")?;
-            ensure(message.priority <= PRIORITY_MAX, "a priority beyond the highest")?;
+            ensure(priority::is_valid(message.priority), "a priority beyond the highest")?;
             if let Some(span) = message.span {
                 ensure(span.extra < MESSAGE_RECORDS_MAX, "a message with too many records")?;
                 self.messages.spans.push(sequence, *span);
@@ -174,7 +175,7 @@ impl MessagesLoader {
                 payload_bytes,
                 body_bytes: body_bytes(&message.payload),
                 group,
-                flags: SlotFlags::new(message.priority, message.is_tombstone, false),
+                flags: SlotFlags::new(message.priority.cast_signed(), message.is_tombstone, false),
                 ..Slot::default()
             };
             if let Some(lost) = message.lost {
@@ -211,6 +212,7 @@ impl MessagesLoader {
         first: Sequence,
         value: &Bytes,
         topic: Option<&Messages>,
+        traits: Traits,
     ) -> Result<(), LoadError> {
         let Some(page) = self.read_page(first, value)? else { return Ok(()) };
         let topic = topic.ok_or("a subscription without its topic")?;
@@ -224,7 +226,11 @@ impl MessagesLoader {
                 payload_bytes: stored.map_or(0, |slot| slot.payload_bytes),
                 group: stored
                     .map_or(NO_GROUP, |slot| self.messages.groups.acquire(&topic.groups.key(slot.group))),
-                flags: SlotFlags::new(stored.map_or(0, |slot| slot.priority()), false, false),
+                flags: SlotFlags::new(
+                    stored.map_or(0, |slot| priority::in_queue(slot.priority(), traits)),
+                    false,
+                    false,
+                ),
                 spilled: true,
                 ..Slot::default()
             };

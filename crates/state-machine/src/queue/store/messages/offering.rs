@@ -33,7 +33,7 @@ pub(in crate::queue) struct IncomingMessage<'a> {
     /// The time until which the message is delayed; `None` if it is ready at once.
     pub(in crate::queue) until: Option<DueTime>,
     pub(in crate::queue) expires_ms: Option<TimestampMs>,
-    pub(in crate::queue) priority: u32,
+    pub(in crate::queue) priority: i32,
     /// Whether the message deletes its key. Only in a compacted topic.
     pub(in crate::queue) is_tombstone: bool,
     /// Whether later messages of its group may overtake the message while it is delayed.
@@ -213,7 +213,7 @@ impl Messages {
     }
 
     /// The first message with this priority that any consumer may get.
-    pub(in crate::queue) fn first_unreserved_of(&self, priority: u32) -> Option<Rank> {
+    pub(in crate::queue) fn first_unreserved_of(&self, priority: i32) -> Option<Rank> {
         let fresh = if priority == 0 { self.table.peek_first_fresh().map(Rank::plain) } else { None };
         let others = [self.ungrouped_ready.first_of(priority), self.group_heads.first_of(priority)];
         others.into_iter().chain([fresh]).flatten().min()
@@ -242,20 +242,23 @@ impl Messages {
     }
 
     /// A bit for each message of a chunk that is offered to any consumer with that priority.
-    pub(in crate::queue) fn unreserved_mask(&self, priority: u32, chunk: u64) -> u64 {
+    pub(in crate::queue) fn unreserved_mask(&self, priority: i32, chunk: u64) -> u64 {
         let fresh =
             self.table.slots.chunk(chunk).filter(|_| priority == 0).map_or(0, |chunk| chunk.meta.fresh);
         fresh | self.ungrouped_ready.mask_of(priority, chunk) | self.group_heads.mask_of(priority, chunk)
     }
 
     /// The highest priority that is offered to any consumer; 0 if none is.
-    pub(in crate::queue) fn highest_priority(&self) -> u32 {
-        self.ungrouped_ready
-            .first()
-            .into_iter()
-            .chain(self.group_heads.first())
-            .min()
-            .map_or(0, Rank::priority)
+    pub(in crate::queue) fn highest_priority(&self) -> i32 {
+        let first = self.ungrouped_ready.first().into_iter().chain(self.group_heads.first()).min();
+        let priority = first.map_or(0, Rank::priority);
+        if self.table.has_fresh() { priority.max(0) } else { priority }
+    }
+
+    /// The lowest priority that is offered to any consumer, but at most 0.
+    #[inline]
+    pub(in crate::queue) fn lowest_priority(&self) -> i32 {
+        self.ungrouped_ready.lowest_priority().min(self.group_heads.lowest_priority())
     }
 
     /// The next message that is in no ordering group.

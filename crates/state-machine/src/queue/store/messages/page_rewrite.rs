@@ -110,7 +110,7 @@ impl Messages {
             group: self.groups.key(slot.group),
             enqueued_ms: slot.enqueued_ms,
             is_tombstone: slot.is_tombstone(),
-            priority: slot.priority(),
+            priority: slot.priority().cast_unsigned(),
             span: self.spans.get(sequence).map(Box::new),
             is_settled: false,
             lost: payload.is_none().then(|| Box::new(lost)),

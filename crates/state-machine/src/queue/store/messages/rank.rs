@@ -9,15 +9,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
 use crate::ids::Sequence;
-use crate::limits::{PRIORITY_MAX, SEQUENCE_END};
+use crate::limits::{PRIORITY_MAX, PRIORITY_MIN, SEQUENCE_END};
 use crate::queue::collections::seq_map::first_in_chunk;
 use crate::queue::collections::sequence_set::SequenceSet;
 
 /// The bits of a round, which shares a word with the priority. Each message starts at most one round, so no
 /// queue runs out.
-const ROUND_BITS: u32 = 56;
+const ROUND_BITS: u32 = 55;
 const ROUND_END: u64 = 1 << ROUND_BITS;
-const _: () = assert!(PRIORITY_MAX < 1 << (u64::BITS - ROUND_BITS));
+const HIGHEST: i32 = PRIORITY_MAX.cast_signed();
+const _: () = assert!(HIGHEST - PRIORITY_MIN < 1 << (u64::BITS - ROUND_BITS));
 
 /// The sort key of a message. Lower ranks are delivered first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -29,8 +30,11 @@ pub(in crate::queue) struct Rank {
 }
 
 impl Rank {
-    pub(in crate::queue) fn new(priority: u32, round: u64, sequence: Sequence) -> Self {
-        Self { order: u64::from(PRIORITY_MAX - priority) << ROUND_BITS | round.min(ROUND_END - 1), sequence }
+    pub(in crate::queue) fn new(priority: i32, round: u64, sequence: Sequence) -> Self {
+        Self {
+            order: u64::from(HIGHEST.abs_diff(priority)) << ROUND_BITS | round.min(ROUND_END - 1),
+            sequence,
+        }
     }
 
     /// The rank of a message without a priority, in a queue that is not fair.
@@ -39,7 +43,7 @@ impl Rank {
     }
 
     /// The range of all ranks with this priority that have a round.
-    fn in_rounds_of(priority: u32) -> RangeInclusive<Self> {
+    fn in_rounds_of(priority: i32) -> RangeInclusive<Self> {
         Self::new(priority, 1, 0)..=Self::new(priority, ROUND_END - 1, SEQUENCE_END - 1)
     }
 
@@ -47,8 +51,8 @@ impl Rank {
         self.sequence
     }
 
-    pub(in crate::queue) fn priority(self) -> u32 {
-        PRIORITY_MAX - (self.order >> ROUND_BITS) as u32
+    pub(in crate::queue) fn priority(self) -> i32 {
+        HIGHEST - (self.order >> ROUND_BITS) as i32
     }
 
     fn has_round(self) -> bool {
@@ -65,7 +69,7 @@ impl Rank {
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct RankSet {
     /// Ranks without a round, keyed by [`PRIORITY_MAX`] minus their priority. No set is empty.
-    by_priority: BTreeMap<u32, SequenceSet>,
+    by_priority: BTreeMap<i32, SequenceSet>,
     in_rounds: BTreeSet<Rank>,
 }
 
@@ -79,7 +83,7 @@ impl RankSet {
         if rank.has_round() {
             self.in_rounds.insert(rank);
         } else {
-            self.by_priority.entry(PRIORITY_MAX - rank.priority()).or_default().insert(rank.sequence);
+            self.by_priority.entry(HIGHEST - rank.priority()).or_default().insert(rank.sequence);
         }
     }
 
@@ -88,7 +92,7 @@ impl RankSet {
         if rank.has_round() {
             return self.in_rounds.remove(&rank);
         }
-        let inverse_priority = PRIORITY_MAX - rank.priority();
+        let inverse_priority = HIGHEST - rank.priority();
         let Some(sequences) = self.by_priority.get_mut(&inverse_priority) else { return false };
         let was_there = sequences.remove(rank.sequence);
         if sequences.is_empty() {
@@ -107,9 +111,16 @@ impl RankSet {
         Some(in_rounds.map_or(without_round, |first| first.min(without_round)))
     }
 
+    /// The lowest priority in the set, but at most 0.
+    #[inline]
+    pub(super) fn lowest_priority(&self) -> i32 {
+        let without_round = self.by_priority.last_key_value().map_or(0, |(inverse, _)| HIGHEST - inverse);
+        without_round.min(self.in_rounds.last().map_or(0, |rank| rank.priority())).min(0)
+    }
+
     /// The first rank with this priority.
-    pub(super) fn first_of(&self, priority: u32) -> Option<Rank> {
-        let inverse_priority = PRIORITY_MAX - priority;
+    pub(super) fn first_of(&self, priority: i32) -> Option<Rank> {
+        let inverse_priority = HIGHEST - priority;
         let sequences = self.by_priority.get(&inverse_priority);
         let without_round = sequences.and_then(|sequences| first_without_round(inverse_priority, sequences));
         without_round.or_else(|| self.in_rounds.range(Rank::in_rounds_of(priority)).next().copied())
@@ -117,12 +128,12 @@ impl RankSet {
 
     /// The sequences of the ranks that have neither a priority nor a round, in ascending order.
     pub(super) fn plain(&self) -> impl Iterator<Item = Sequence> {
-        self.by_priority.get(&PRIORITY_MAX).into_iter().flat_map(SequenceSet::iter)
+        self.by_priority.get(&HIGHEST).into_iter().flat_map(SequenceSet::iter)
     }
 
     /// A bit for each message of a chunk that is in the set with this priority and without a round.
-    pub(super) fn mask_of(&self, priority: u32, chunk: u64) -> u64 {
-        self.by_priority.get(&(PRIORITY_MAX - priority)).map_or(0, |set| set.word_of(first_in_chunk(chunk)))
+    pub(super) fn mask_of(&self, priority: i32, chunk: u64) -> u64 {
+        self.by_priority.get(&(HIGHEST - priority)).map_or(0, |set| set.word_of(first_in_chunk(chunk)))
     }
 
     /// Frees a few ranks during teardown. Returns `false` if none was left.
@@ -139,8 +150,8 @@ impl RankSet {
 }
 
 /// The first rank in `sequences`, the set for the priority [`PRIORITY_MAX`] minus `inverse_priority`.
-fn first_without_round(inverse_priority: u32, sequences: &SequenceSet) -> Option<Rank> {
-    Some(Rank::new(PRIORITY_MAX - inverse_priority, 0, sequences.first()?))
+fn first_without_round(inverse_priority: i32, sequences: &SequenceSet) -> Option<Rank> {
+    Some(Rank::new(HIGHEST - inverse_priority, 0, sequences.first()?))
 }
 
 #[cfg(test)]
@@ -153,8 +164,8 @@ mod tests {
     fn higher_priorities_come_first_then_earlier_rounds_then_earlier_messages() {
         let numbers = [1, 2, SEQUENCE_END - 1];
         let rounds = [0, 1, ROUND_END - 1];
-        let of = |priority: u32| rounds.map(|round| numbers.map(|sequence| (priority, round, sequence)));
-        let all: Vec<_> = (0..=PRIORITY_MAX).rev().flat_map(of).flatten().collect();
+        let of = |priority: i32| rounds.map(|round| numbers.map(|sequence| (priority, round, sequence)));
+        let all: Vec<_> = (PRIORITY_MIN..=HIGHEST).rev().flat_map(of).flatten().collect();
         let ranks: Vec<Rank> =
             all.iter().map(|(priority, round, at)| Rank::new(*priority, *round, *at)).collect();
         assert!(ranks.is_sorted_by(|a, b| a < b));
@@ -168,7 +179,7 @@ mod tests {
 
     #[test]
     fn a_set_holds_what_a_sorted_set_holds() {
-        let rank = (prop_oneof![0..3_u32, Just(PRIORITY_MAX)], 0..3_u64, 0..2000_u64);
+        let rank = (prop_oneof![-2..3_i32, Just(HIGHEST)], 0..3_u64, 0..2000_u64);
         let rank = rank.prop_map(|(priority, round, sequence)| Rank::new(priority, round, sequence));
         proptest!(|(steps in prop::collection::vec((any::<bool>(), rank), 0..200))| {
             let (mut set, mut expected) = (RankSet::default(), BTreeSet::new());
@@ -182,8 +193,10 @@ mod tests {
                 prop_assert_eq!(set.first(), expected.first().copied());
                 let plain = expected.iter().filter(|rank| rank.is_plain()).map(|rank| rank.sequence());
                 prop_assert!(set.plain().eq(plain));
+                let lowest = expected.last().map_or(0, |rank| rank.priority().min(0));
+                prop_assert_eq!(set.lowest_priority(), lowest);
                 prop_assert_eq!(set.is_empty(), expected.is_empty());
-                for priority in (0..32).chain([PRIORITY_MAX]) {
+                for priority in (-2..32).chain([HIGHEST]) {
                     let first = expected.iter().find(|rank| rank.priority() == priority);
                     prop_assert_eq!(set.first_of(priority), first.copied());
                 }

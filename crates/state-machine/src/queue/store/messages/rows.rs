@@ -193,7 +193,7 @@ fn write_pages(
             written += payload_bytes as u64;
             let enqueued_ms = slot.enqueued_ms;
             let deletes = slot.is_tombstone();
-            let priority = slot.priority();
+            let priority = slot.priority().cast_unsigned();
             page.messages.push(PageMessage {
                 offset: (at - start) as u32,
                 payload: chunk.meta.payloads.get(1 << at).cloned().unwrap_or_default(),

@@ -8,7 +8,7 @@ use super::delayed::DueTime;
 use super::groups::NO_GROUP;
 use crate::digest;
 use crate::ids::{Sequence, TimestampMs};
-use crate::limits::PRIORITY_MAX;
+use crate::limits::{PRIORITY_MAX, PRIORITY_MIN};
 use crate::queue::collections::columns::{Columns, Row};
 use crate::queue::collections::seq_map::Pack;
 use crate::queue::delivery::suspects::LossRecord;
@@ -54,16 +54,19 @@ pub(super) struct SlotFlags(u8, u8);
 impl SlotFlags {
     const PRIORITY: u8 = 0x1f;
     const HIGH_PRIORITY: u8 = !Self::PRIORITY;
+    /// The sign of the priority, whose other bits are its magnitude.
+    const NEGATIVE: u8 = 1 << 5;
     /// Later messages of the group may overtake this one: see `overtaken`. In a topic, this applies in each
     /// subscription.
     const OVERTAKEN: u8 = 1 << 6;
     /// The message deletes its key. Only in a compacted topic.
     const TOMBSTONE: u8 = 1 << 7;
 
-    pub(super) fn new(priority: u32, is_tombstone: bool, is_overtaken: bool) -> Self {
+    pub(super) fn new(priority: i32, is_tombstone: bool, is_overtaken: bool) -> Self {
         let tombstone = if is_tombstone { Self::TOMBSTONE } else { 0 };
-        let priority = priority.min(PRIORITY_MAX) as u8;
-        let flags = Self((priority & Self::PRIORITY) | tombstone, priority & Self::HIGH_PRIORITY);
+        let sign = if priority < 0 { Self::NEGATIVE } else { 0 };
+        let priority = priority.max(PRIORITY_MIN).unsigned_abs().min(PRIORITY_MAX) as u8;
+        let flags = Self((priority & Self::PRIORITY) | sign | tombstone, priority & Self::HIGH_PRIORITY);
         if is_overtaken { flags.with_overtaken() } else { flags }
     }
 
@@ -75,8 +78,9 @@ impl SlotFlags {
         self.0 & Self::OVERTAKEN != 0
     }
 
-    pub(super) fn priority(self) -> u32 {
-        u32::from((self.0 & Self::PRIORITY) | self.1)
+    pub(super) fn priority(self) -> i32 {
+        let magnitude = i32::from((self.0 & Self::PRIORITY) | self.1);
+        if self.0 & Self::NEGATIVE == 0 { magnitude } else { -magnitude }
     }
 }
 
@@ -237,7 +241,8 @@ impl Slot {
     #[inline]
     pub(super) fn is_as_in_page(&[_, _, sizes, small, _, next, prev, envelope]: &Row) -> bool {
         let is_resident = u64::from(sizes == 0) << u8::BITS;
-        let of_page = [SlotFlags::PRIORITY | SlotFlags::TOMBSTONE, 0, SlotFlags::HIGH_PRIORITY, 0];
+        let flags = SlotFlags::PRIORITY | SlotFlags::NEGATIVE | SlotFlags::TOMBSTONE;
+        let of_page = [flags, 0, SlotFlags::HIGH_PRIORITY, 0];
         small & !u64::from(u32::from_le_bytes(of_page)) == is_resident
             && next | prev | sizes >> u32::BITS == 0
             && envelope <= sizes
@@ -258,8 +263,9 @@ impl Slot {
             SlotState::Leaving => 1 << 47,
             SlotState::DelayedByWallClock => 1 << 48,
         };
-        let priority_bits =
-            u64::from(self.flags.0 & SlotFlags::PRIORITY) << 42 | u64::from(self.flags.1) << 51;
+        let priority_bits = u64::from(self.flags.0 & SlotFlags::PRIORITY) << 42
+            | u64::from(self.flags.0 & SlotFlags::NEGATIVE) << 44
+            | u64::from(self.flags.1) << 51;
         let state_bits = state_bit | u64::from(self.is_overtaken()) << 40 | priority_bits;
         let changing = state_bits | (u64::from(self.attempts) << 8) | u64::from(self.losses.byte());
         let hash = digest::mix(self.base_hash, changing);
@@ -281,7 +287,7 @@ impl Slot {
         self.flags.is_overtaken()
     }
 
-    pub(in crate::queue) fn priority(&self) -> u32 {
+    pub(in crate::queue) fn priority(&self) -> i32 {
         self.flags.priority()
     }
 
@@ -335,7 +341,7 @@ mod tests {
 
     #[test]
     fn a_packed_message_keeps_each_priority() {
-        for priority in 0..=PRIORITY_MAX {
+        for priority in PRIORITY_MIN..=PRIORITY_MAX.cast_signed() {
             let flags = SlotFlags::new(priority, true, true);
             let slot = Slot::from_row(Slot { flags, state: SlotState::Leaving, ..Slot::default() }.to_row());
             assert_eq!((slot.priority(), slot.flags, slot.state), (priority, flags, SlotState::Leaving));

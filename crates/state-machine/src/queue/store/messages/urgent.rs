@@ -4,9 +4,9 @@
 //! A group whose messages all have the same priority takes no memory here.
 //!
 //! Invariant: an unleased message of a chain is listed if an earlier one has a lower priority, and so is a
-//! ready overtaken message with a priority. Whether other unleased messages are listed depends on when the
-//! replica was loaded. Those never rank before the first unleased message, so all replicas still choose the
-//! same one.
+//! ready overtaken message above the lowest priority. Whether other unleased messages are listed depends on
+//! when the replica was loaded. Those never rank before the first unleased message, so all replicas still
+//! choose the same one.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,12 +17,13 @@ use super::rank::Rank;
 use super::slot::{Slot, SlotState};
 use crate::ids::Sequence;
 use crate::invariants::ensure;
+use crate::limits::PRIORITY_MIN;
 use crate::queue::collections::lazy::shared_default;
 
 #[derive(Debug, Default)]
 pub(super) struct Urgent {
     /// The candidates, as (chain, priority, sequence), the highest priority first.
-    listed: BTreeSet<(u32, Reverse<u32>, Sequence)>,
+    listed: BTreeSet<(u32, Reverse<i32>, Sequence)>,
     /// For each chain that any consumer may take, the message that would overtake its entry in `group_heads`.
     by_chain: BTreeMap<u32, Rank>,
     /// The values of `by_chain`, in delivery order.
@@ -49,8 +50,9 @@ impl Messages {
     /// Lists a message that starts to wait, if it may be urgent, and returns whether it was added. The caller
     /// must then refresh the chain's offer.
     pub(super) fn list_urgent(&mut self, chain_id: u32, sequence: Sequence, slot: &Slot) -> bool {
-        let lowest = if slot.is_overtaken() { 0 } else { self.groups.chain(chain_id).priority_min };
-        slot.priority() > u32::from(lowest)
+        let lowest =
+            if slot.is_overtaken() { PRIORITY_MIN } else { self.groups.chain(chain_id).priority_min.into() };
+        slot.priority() > lowest
             && self.groups.urgent.listed.insert((chain_id, Reverse(slot.priority()), sequence))
     }
 
@@ -73,7 +75,7 @@ impl Messages {
 
     /// The message of a chain that overtakes `next`, the next message in sequence order.
     pub(super) fn urgent_before(&self, chain_id: u32, next: Rank) -> Option<Rank> {
-        let of_chain = (chain_id, Reverse(u32::MAX), 0)..=(chain_id, Reverse(0), Sequence::MAX);
+        let of_chain = (chain_id, Reverse(i32::MAX), 0)..=(chain_id, Reverse(i32::MIN), Sequence::MAX);
         let listed =
             self.groups.urgent.if_allocated().and_then(|urgent| urgent.listed.range(of_chain).next());
         let first_unleased = self.groups.chain(chain_id).first_unleased;
