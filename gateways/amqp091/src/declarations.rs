@@ -1,10 +1,19 @@
 //! What this gateway declares its objects to be (ADR 0096).
 
-use phalanx_client::Declaration;
+use phalanx_client::{Declaration, Trait};
 use phalanx_gateway::Gateway as _;
 
 use crate::AmqpGateway;
+use crate::topology::DeclaredQueue;
 
-pub(crate) fn queue() -> Declaration {
-    AmqpGateway::declaration("queue", &[])
+/// The queue itself limits priorities, so that the limit holds for the senders of all protocols.
+pub(crate) fn queue(declared: &DeclaredQueue) -> Declaration {
+    let mut declaration = AmqpGateway::declaration("queue", &[]);
+    let traits = declaration.traits;
+    declaration.traits = match declared.arguments.get("x-max-priority").and_then(|max| max.as_u64()) {
+        Some(max) => traits.with_priority_max(u8::try_from(max).unwrap_or(u8::MAX)),
+        None if declared.is_quorum => traits.with(Trait::TwoPriorities, true),
+        None => traits.with(Trait::IgnoresPriority, true),
+    };
+    declaration
 }

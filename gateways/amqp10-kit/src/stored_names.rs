@@ -9,3 +9,8 @@ pub const DEAD_LETTER_SUFFIX: &str = "/$deadletterqueue";
 pub const MQ_TYPE_ANNOTATION: &str = "ibmmq.type";
 /// The annotation that has the `DEFPRTY` of such a queue, as a digit.
 pub const MQ_PRIORITY_ANNOTATION: &str = "ibmmq.default-priority";
+/// The kind and the key of the record that says whose rules hold for the queues that links create in its
+/// namespace.
+pub const NEW_QUEUES_RECORD: (&str, &str) = ("amqp10.namespace", "new_queues");
+/// The value of that record for the rules of RabbitMQ.
+pub const NEW_QUEUES_OF_RABBITMQ: &str = "rabbitmq";

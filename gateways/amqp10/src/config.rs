@@ -10,6 +10,19 @@ use crate::NodeKind;
 /// The highest `transaction_bytes`. A commit has two minutes to stage its messages.
 const TRANSACTION_BYTES_MAX: i128 = 1024 * 1024 * 1024;
 
+/// Whose rules hold for a queue that a link creates.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(rename_all = "lowercase")]
+#[non_exhaustive]
+pub enum NewQueues {
+    /// Those that a record of the namespace names, and without one those of Artemis.
+    Namespace,
+    /// Those of ActiveMQ Artemis.
+    Artemis,
+    /// Those of RabbitMQ, whose gateway declares the queue.
+    RabbitMq,
+}
+
 /// Settings of the gateway.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(default)]
@@ -27,6 +40,10 @@ pub struct Settings {
     pub default_node: NodeKind,
     /// Whether a link creates its missing queue, if the caller may manage that.
     pub auto_create: bool,
+    /// Whose rules hold for such a queue.
+    pub new_queues: NewQueues,
+    /// Whether new queues and subscriptions send their dead letters to `DLQ` and `ExpiryQueue`.
+    pub default_targets: bool,
     /// What clients are told. A silent one is closed after twice as long.
     pub idle_timeout_ms: u32,
     /// What the open transactions of one connection may hold, with 1 KiB added for each step.
@@ -42,6 +59,8 @@ impl Default for Settings {
             takeover: false,
             default_node: NodeKind::Queue,
             auto_create: true,
+            new_queues: NewQueues::Namespace,
+            default_targets: true,
             idle_timeout_ms: 60_000,
             transaction_bytes: CONNECTION_BYTES_MAX,
         }

@@ -1,6 +1,6 @@
 //! What this gateway declares its objects to be (ADR 0096).
 
-use phalanx_client::Declaration;
+use phalanx_client::{Declaration, Trait};
 use phalanx_gateway::Gateway as _;
 
 use crate::Amqp10Gateway;
@@ -8,6 +8,16 @@ use crate::Amqp10Gateway;
 /// A queue that a link has created.
 pub(crate) fn queue() -> Declaration {
     Amqp10Gateway::declaration("queue", &[])
+}
+
+/// The topic that sorts dead letters. No topic string names it, so it need not wait for publishers.
+pub(crate) fn dead_letter_topic() -> Declaration {
+    Amqp10Gateway::declaration("dead-letter topic", &[Trait::ComesInBulk])
+}
+
+/// It passes the dead letters of that topic on, in the order in which they came.
+pub(crate) fn dead_letter_route() -> Declaration {
+    Amqp10Gateway::declaration("dead-letter route", &[Trait::IgnoresPriority])
 }
 
 pub(crate) fn temporary_queue() -> Declaration {

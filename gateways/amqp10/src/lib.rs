@@ -7,6 +7,7 @@
 //! | `client_id.rs` | one connection for a client id in the whole cluster |
 //! | `send`, `receive`, `message`, `transactions` | the path of messages |
 //! | `address`, `nodes`, `subscriptions`, `selector` | what a source or a target means |
+//! | `default_targets` | `DLQ` and `ExpiryQueue` |
 //! | `rabbitmq` | RabbitMQ's exchanges and queues |
 //!
 //! The gateway keeps only caches and what ends with a connection, so any node can serve any client. It knows
@@ -17,6 +18,7 @@ mod address;
 mod client_id;
 mod config;
 mod declarations;
+mod default_targets;
 mod inspect;
 mod login;
 mod message;
@@ -36,7 +38,7 @@ mod terminus;
 mod transactions;
 
 pub use address::NodeKind;
-pub use config::Settings;
+pub use config::{NewQueues, Settings};
 use phalanx_gateway_amqp10_kit::{Condition, Error};
 pub use start::Amqp10Gateway;
 use state::{Scope, State};

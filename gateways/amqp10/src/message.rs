@@ -108,7 +108,7 @@ impl DeliveryForm {
                 None => ids.of_received(*queue_uid, history.sequence, message).into(),
             });
         }
-        if let Some(node) = &self.queue.rabbitmq {
+        if let Some(node) = self.queue.rabbitmq.as_ref().filter(|node| !node.is_older_queue()) {
             node.session.convert(&self.queue.name, message, &mut shown);
         }
         let annotations = &mut shown.message_annotations;

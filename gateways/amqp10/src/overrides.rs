@@ -4,6 +4,7 @@ use std::time::SystemTime;
 
 use phalanx_amqp10_wire::Message;
 use phalanx_client::unix_ms;
+use phalanx_gateway_amqp10_kit::message::jms::DEFAULT_PRIORITY;
 
 /// Properties that choose IBM's wire format or tune its client, in lower case. AMQP has its own means.
 const WITHOUT_MEANING: [&str; 14] = [
@@ -69,6 +70,14 @@ impl Overrides {
             }
         }
         (overrides, ignored)
+    }
+
+    /// The priority that ranks like none. A `DEFPRTY` above that of JMS overtakes, as in IBM MQ.
+    pub(crate) fn default_priority(self) -> u8 {
+        self.priority
+            .filter(|_| self.wants_default_priority)
+            .unwrap_or(DEFAULT_PRIORITY)
+            .min(DEFAULT_PRIORITY)
     }
 
     pub(crate) fn apply(self, message: &mut Message) {

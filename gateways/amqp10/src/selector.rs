@@ -55,12 +55,24 @@ impl Filters {
         scope: &Scope,
         source: Option<&str>,
     ) -> Result<(&'static str, String), Error> {
+        let is_entity = match source.filter(|_| self.tests_priority()) {
+            Some(name) => {
+                scope.connection.service_bus.is_some()
+                    || Box::pin(scope.state.names.service_bus_entity(&scope.namespace, name)).await?.is_some()
+            }
+            None => false,
+        };
+        self.translate(scope, is_entity)
+    }
+
+    /// Like [`Self::translated`]. With `has_priority_header`, a message may have its priority in a header.
+    pub(crate) fn translate(
+        &self,
+        scope: &Scope,
+        has_priority_header: bool,
+    ) -> Result<(&'static str, String), Error> {
         let has_options = !self.selector.is_empty() && scope.state.features.has(Feature::FilterOptions);
-        let translate = if let Some(name) = source
-            && self.selector.contains("JMSPriority")
-            && (scope.connection.service_bus.is_some()
-                || Box::pin(scope.state.names.service_bus_entity(&scope.namespace, name)).await?.is_some())
-        {
+        let translate = if has_priority_header && self.tests_priority() {
             jms::translate_for_entity
         } else {
             jms::translate
@@ -68,6 +80,10 @@ impl Filters {
         let condition = translate(&self.selector, has_options)
             .map_err(|why| Error::argument(format!("Invalid selector: {why}.")))?;
         Ok((if has_options { USE_JAVA_NUMBERS } else { "" }, condition))
+    }
+
+    fn tests_priority(&self) -> bool {
+        self.selector.contains("JMSPriority")
     }
 
     pub(crate) fn to_map(&self) -> Map {

@@ -25,7 +25,7 @@ pub(crate) struct SourceQueue {
     pub(crate) browses: bool,
     /// The link must be the only consumer.
     pub(crate) is_exclusive: bool,
-    /// If set, deliveries and outcomes follow RabbitMQ's rules.
+    /// If set, RabbitMQ's gateway checks the permissions and converts the messages.
     pub(crate) rabbitmq: Option<Arc<rabbitmq::Node>>,
     /// If set, deliveries and outcomes follow the rules of Service Bus. For a subscription of this gateway,
     /// the entity is its topic.
@@ -37,6 +37,16 @@ pub(crate) struct SourceQueue {
 }
 
 impl SourceQueue {
+    /// Whether outcomes and groups follow RabbitMQ's rules.
+    pub(crate) fn follows_rabbitmq(&self) -> bool {
+        self.rabbitmq.as_ref().is_some_and(|node| node.follows_rabbitmq())
+    }
+
+    /// Whether it is the bare name of a queue that RabbitMQ's gateway has declared below feature level 11.
+    pub(crate) fn is_older_rabbitmq(&self) -> bool {
+        self.rabbitmq.as_ref().is_some_and(|node| node.is_older_queue())
+    }
+
     /// Whether it delays any kind of return now. A policy can change that.
     pub(crate) fn has_delayed_retry(&self) -> bool {
         self.retry_delay.as_ref().is_some_and(|delay_of| delay_of(false, 0).is_some())

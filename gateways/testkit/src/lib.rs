@@ -110,7 +110,7 @@ impl GatewayHandle {
         config: G::Config,
         directory: impl Directory,
     ) -> Self {
-        Self::start_as::<G>(cluster_id, 1, native, config, directory)
+        Self::start_as::<G>(cluster_id, 1, Self::new(native, directory), config)
     }
 
     /// Starts a gateway like [`Self::start`], on one node of a cluster.
@@ -120,17 +120,23 @@ impl GatewayHandle {
         config: G::Config,
         directory: impl Directory,
     ) -> Self {
-        Self::start_as::<G>(Id::from_u128(1), node_id, &cluster.client(node_id), config, directory)
+        Self::start_as::<G>(Id::from_u128(1), node_id, Self::new(&cluster.client(node_id), directory), config)
+    }
+
+    /// Starts a gateway like [`Self::start`], for a node that is at this feature level.
+    pub fn start_at_level<G: Gateway>(level: u32, native: &Client, config: G::Config) -> Self {
+        let (handle, mut parts) = Self::new(native, phalanx_gateway::OpenDirectory);
+        parts.callers = Callers::new(native.clone(), phalanx_gateway::OpenDirectory, Features::at(level));
+        Self::start_as::<G>(Id::from_u128(1), 1, (handle, parts), config)
     }
 
     fn start_as<G: Gateway>(
         cluster_id: Id,
         node_id: u64,
-        native: &Client,
+        (handle, parts): (Self, GatewayParts),
         config: G::Config,
-        directory: impl Directory,
     ) -> Self {
-        let (handle, GatewayParts { callers, metrics, shutdown, incoming }) = Self::new(native, directory);
+        let GatewayParts { callers, metrics, shutdown, incoming } = parts;
         let spec = G::LISTENERS[0];
         let address = format!("127.0.0.1:{}", spec.dev_port);
         let mut node = NodeSettings::default();

@@ -15,6 +15,9 @@ pub enum ImportCommand {
         /// Import everything into this virtual host, and skip users and permissions.
         #[arg(long, value_name = "NAME")]
         vhost: Option<String>,
+        /// Give RabbitMQ's rules to the queues that AMQP 1.0 and JMS links create in these virtual hosts.
+        #[arg(long)]
+        link_queues: bool,
     },
     /// Create the local queues, aliases, topics and subscriptions of an IBM MQ queue manager. Fails if an
     /// item could not be imported, and lists those items.

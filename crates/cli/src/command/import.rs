@@ -16,8 +16,8 @@ pub const FILE_BYTES_MAX: u64 = 128 << 20;
 /// Runs `phalanx import ...`.
 pub async fn run(command: ImportCommand, common: &CommonArgs) -> Outcome {
     let failed_count = match command {
-        ImportCommand::Rabbitmq { file, vhost } => {
-            rabbitmq(file.as_deref(), vhost.as_deref(), common).await?
+        ImportCommand::Rabbitmq { file, vhost, link_queues } => {
+            rabbitmq(file.as_deref(), vhost.as_deref(), link_queues, common).await?
         }
         ImportCommand::IbmMq { file, dry_run } => ibm_mq(file.as_deref(), dry_run, common).await?,
     };
@@ -58,13 +58,18 @@ async fn ibm_mq(file: Option<&Path>, is_dry_run: bool, common: &CommonArgs) -> R
     Ok(report.failed.len())
 }
 
-async fn rabbitmq(file: Option<&Path>, vhost: Option<&str>, common: &CommonArgs) -> Result<usize, Failure> {
+async fn rabbitmq(
+    file: Option<&Path>,
+    vhost: Option<&str>,
+    claims_link_queues: bool,
+    common: &CommonArgs,
+) -> Result<usize, Failure> {
     if common.namespace.is_some() {
         return Err(Failure::usage("each virtual host is a namespace: use --vhost, not --namespace"));
     }
     let document = files::read(file, FILE_BYTES_MAX)?;
     let client = connect(common).await?;
-    let report = import_definitions(client, &document, vhost).await.map_err(Failure::new)?;
+    let report = import_definitions(client.clone(), &document, vhost).await.map_err(Failure::new)?;
     show(common.output, &report, || {
         let counts =
             report.imported.iter().map(|(section, count)| format!("{section}: {}", thousands(*count as u64)));
@@ -72,5 +77,8 @@ async fn rabbitmq(file: Option<&Path>, vhost: Option<&str>, common: &CommonArgs)
         let failed = report.failed.iter().map(|problem| format!("not imported: {problem}"));
         counts.chain(warnings).chain(failed).collect::<Vec<_>>().join("\n")
     })?;
+    if claims_link_queues {
+        report.claim_link_queues(&client).await.map_err(Failure::new)?;
+    }
     Ok(report.failed.len())
 }

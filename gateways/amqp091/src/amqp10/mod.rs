@@ -8,11 +8,13 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use phalanx_amqp10_wire::{Map, Value};
-use phalanx_gateway::{Credentials, LoginError, LoginOrigin, Scope};
+use phalanx_client::{Admin, Error as ClientError, ResourceKind};
+use phalanx_gateway::{Credentials, Gateway as _, LoginError, LoginOrigin, Scope};
 use phalanx_gateway_amqp10_kit::port::OpenClient;
-use phalanx_gateway_amqp10_kit::rabbitmq::{Broker, Listing, Login, Response, Session};
+use phalanx_gateway_amqp10_kit::rabbitmq::{Broker, Listing, Login, QueueRules, Response, Session};
 use phalanx_gateway_amqp10_kit::{Condition, Error};
 
+use crate::topology::DeclaredQueue;
 use crate::{AmqpGateway, ReplyCode, ReplyError};
 use listing::ListedConnection;
 use session::Amqp10Session;
@@ -50,6 +52,17 @@ impl Broker for AmqpGateway {
         })
     }
 
+    fn rules_of<'a>(&'a self, namespace: &'a str, queue: &'a str) -> Response<'a, QueueRules> {
+        Box::pin(async move {
+            match read_rules(&self.callers().own().in_namespace(namespace).admin(), queue).await {
+                Err(error) if error.is_queue_missing() || matches!(error, ClientError::Invalid { .. }) => {
+                    Ok(QueueRules::OfAddress)
+                }
+                rules => Ok(rules?),
+            }
+        })
+    }
+
     fn note_listener(&self) {
         self.registry().note_amqp10();
     }
@@ -65,6 +78,22 @@ impl Broker for AmqpGateway {
             Ok(Arc::new(Amqp10Session::new(self.state(), session)) as Arc<dyn Session>)
         })
     }
+}
+
+async fn read_rules(admin: &Admin, queue: &str) -> Result<QueueRules, ClientError> {
+    let (kind, declaration) = admin.declaration_of(queue).await?;
+    if kind != ResourceKind::Queue {
+        return Ok(QueueRules::OfAddress);
+    }
+    if !declaration.is_recognised {
+        return Ok(if declaration.gateway == AmqpGateway::NAME {
+            QueueRules::RabbitMq
+        } else {
+            QueueRules::Own
+        });
+    }
+    let is_annotated = DeclaredQueue::of(&admin.queue_info(queue).await?.queue).is_some();
+    Ok(if is_annotated { QueueRules::OlderRabbitMq } else { QueueRules::OfAddress })
 }
 
 impl From<ReplyError> for Error {

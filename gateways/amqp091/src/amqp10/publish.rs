@@ -69,11 +69,29 @@ impl Amqp10Session {
     async fn find_receivers(&self, address: &Address, message: &mut Message) -> Result<Receivers, Error> {
         let (exchange, key) = exchange_and_key(address, text_header(message, SUBJECT).unwrap_or_default())?;
         let mut published = amqp10::as_published(message, exchange, key);
-        let receivers = match ReplyAddress::parse(key).filter(|_| exchange.is_empty()) {
+        let mut receivers = match ReplyAddress::parse(key).filter(|_| exchange.is_empty()) {
             Some(requester) => self.session.check_reply().map(|()| Receivers::Requester(requester))?,
             None => Receivers::Queues(Target::find_all(&self.session, &mut published, Instant::now()).await?),
         };
+        if let (Address::OlderQueue(name), Receivers::Queues(targets)) = (address, &mut receivers) {
+            // RabbitMQ would not drop it for its `absolute-expiry-time`, nor for a priority that does not count.
+            let has_ttl = published.properties.expiration.is_some_and(|digits| &digits[..] != b"0");
+            message.ttl = message.ttl.filter(|_| has_ttl);
+            targets.retain(|target| *target.queue == **name);
+            message.priority = Target::first_priority(targets);
+            targets.iter_mut().for_each(|target| target.keep_options_of(message));
+            return Ok(receivers);
+        }
+        let Message { ttl, delay, deliver_at, .. } = *message;
+        let group = message.group.clone();
         amqp10::mark_routed(message, published)?;
+        if let (Address::ForeignQueue(name), Receivers::Queues(targets)) = (address, &mut receivers) {
+            // RabbitMQ ignores these, but the queue is not one of its own.
+            (message.ttl, message.delay, message.deliver_at, message.group) = (ttl, delay, deliver_at, group);
+            for target in targets.iter_mut().filter(|target| *target.queue == **name) {
+                target.keep_options_of(message);
+            }
+        }
         Ok(receivers)
     }
 }
@@ -83,7 +101,10 @@ pub(super) fn exchange_and_key<'a>(
     subject: &'a str,
 ) -> Result<(&'a str, &'a str), Error> {
     let (exchange, key) = match address {
-        Address::Queue(name) | Address::DeclaredQueue(name) => ("", name.as_str()),
+        Address::Queue(name)
+        | Address::ForeignQueue(name)
+        | Address::OlderQueue(name)
+        | Address::DeclaredQueue(name) => ("", name.as_str()),
         Address::Exchange { name, key } => (name.as_str(), key.as_str()),
         Address::ExchangeV1 { name, key } => (name.as_str(), key.as_deref().unwrap_or(subject)),
     };

@@ -107,7 +107,10 @@ impl rabbitmq::Session for Amqp10Session {
     fn attach_receiver<'a>(&'a self, address: &'a Address, is_durable: bool) -> Response<'a, AttachedQueue> {
         Box::pin(async move {
             match address {
-                Address::Queue(name) | Address::DeclaredQueue(name) => {
+                Address::Queue(name)
+                | Address::ForeignQueue(name)
+                | Address::OlderQueue(name)
+                | Address::DeclaredQueue(name) => {
                     self.session.check_read(name, ATTACH)?;
                     self.require_queue(address, name, is_durable).await?;
                     let status = self.session.queues().check(name).await?;

@@ -86,6 +86,14 @@ impl Target {
         Ok(Some(targets))
     }
 
+    /// Lets the queue get a message with the priority, the delay and the deduplication id that it has now.
+    pub(crate) fn keep_options_of(&mut self, message: &Message) {
+        self.priority = u8::try_from(message.priority).unwrap_or(u8::MAX);
+        self.delay = message.delay;
+        self.deduplication_id.clone_from(&message.deduplication_id);
+        self.frees_id = false;
+    }
+
     /// Whether it is the queue of delayed messages, to which only the gateway's own client may send.
     pub(crate) fn is_delay_queue(&self) -> bool {
         self.wait.is_some()

@@ -8,14 +8,14 @@ use phalanx_amqp10_wire::{Body, Message as AmqpMessage, Value};
 use phalanx_client::headers::amqp10::{
     ANNOTATIONS, CREATION_TIME, DELIVERY_MODE, GROUP_ID, GROUP_SEQUENCE, PRIORITY, USER_ID,
 };
-use phalanx_client::headers::{dead_letter, types};
+use phalanx_client::headers::{dead_letter, priority, types};
 use phalanx_client::{Message, unix_ms};
 
 use super::application::LARGE_HEADER_COUNT_MAX;
 use super::{merge_annotations, text_header};
 use crate::{Condition, Error};
 
-const DEFAULT_PRIORITY: u8 = 4;
+pub const DEFAULT_PRIORITY: u8 = 4;
 const PRIORITY_MAX: u8 = 31;
 const PERSISTENT: &str = "PERSISTENT";
 const NON_PERSISTENT: &str = "NON_PERSISTENT";
@@ -87,8 +87,19 @@ pub fn add_selector_fields(sent: &AmqpMessage, message: &mut Message, with_prior
     }
 }
 
+/// Lets a result of [`to_native`] with the priority `default` rank with the messages of other protocols that
+/// have none, and one with a lower priority behind them. Receivers and selectors see the priority unchanged.
+pub fn align_priority(message: &mut Message, default: u8) {
+    let default = u32::from(default);
+    if default > 0 && message.priority <= default {
+        let value = format!("{} {}", message.priority, i64::from(message.priority) - i64::from(default));
+        message.headers.insert(priority::EFFECTIVE.to_owned(), value.into());
+    }
+}
+
 /// Takes the effect from the priority of a result of [`to_native`]. Receivers and selectors still see it.
 pub fn ignore_priority(message: &mut Message) {
+    message.headers.remove(priority::EFFECTIVE);
     let priority = std::mem::take(&mut message.priority);
     add_number(message, PRIORITY, priority.into());
 }

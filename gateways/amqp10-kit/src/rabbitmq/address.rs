@@ -10,6 +10,11 @@ const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'
 pub enum Address {
     /// `/queues/Q` and `/amq/queue/Q`.
     Queue(String),
+    /// The address of a queue that is declared to be of another kind, and keeps its own rules.
+    ForeignQueue(String),
+    /// The bare name of a queue that RabbitMQ's gateway has declared below feature level 11. Its programs
+    /// keep the general rules, except for those that lose or strand messages.
+    OlderQueue(String),
     /// `/queue/Q`: it is declared if it is missing.
     DeclaredQueue(String),
     /// `/exchanges/E/KEY`.
@@ -51,7 +56,10 @@ impl Address {
     /// `None` for an exchange.
     pub fn queue(&self) -> Option<&str> {
         match self {
-            Self::Queue(name) | Self::DeclaredQueue(name) => Some(name),
+            Self::Queue(name)
+            | Self::ForeignQueue(name)
+            | Self::OlderQueue(name)
+            | Self::DeclaredQueue(name) => Some(name),
             Self::Exchange { .. } | Self::ExchangeV1 { .. } => None,
         }
     }

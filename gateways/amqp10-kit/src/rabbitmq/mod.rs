@@ -37,6 +37,18 @@ pub struct Login {
     pub is_imported: bool,
 }
 
+/// Whose rules hold for a queue.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum QueueRules {
+    RabbitMq,
+    /// See [`Address::OlderQueue`].
+    OlderRabbitMq,
+    /// It is declared to be of another kind.
+    Own,
+    /// The form of the address decides, because the queue is missing, or is an older one of another kind.
+    OfAddress,
+}
+
 /// The queue that a receiver reads.
 pub struct AttachedQueue {
     pub name: String,
@@ -63,6 +75,9 @@ pub trait Broker: Send + Sync {
         credentials: Credentials<'a>,
         origin: LoginOrigin,
     ) -> BoxFuture<'a, Result<Login, LoginError>>;
+
+    /// Looks a queue up in the gateway's own name.
+    fn rules_of<'a>(&'a self, namespace: &'a str, queue: &'a str) -> Response<'a, QueueRules>;
 
     /// Tells the health checks that this node serves AMQP 1.0.
     fn note_listener(&self);

@@ -1,6 +1,7 @@
 //! Resolves the source or target of a link to a node, and checks that the caller may use it.
 
 mod ibm;
+mod resolve;
 mod service_bus;
 mod source;
 mod target;
@@ -9,22 +10,17 @@ mod temporary;
 use std::sync::OnceLock;
 
 use bytes::Bytes;
-use phalanx_client::{AccessAction, Client, Error as ClientError, QueueSettings};
+use phalanx_client::{AccessAction, Client, QueueSettings};
 use phalanx_gateway_amqp10_kit::connection::Link;
-use phalanx_gateway_amqp10_kit::names::{self, Node};
+use phalanx_gateway_amqp10_kit::names;
 use phalanx_gateway_amqp10_kit::subscriber::deciding_action;
-use phalanx_gateway_amqp10_kit::topics::TREE;
 
-use crate::address::{Address, NodeKind};
-use crate::declarations;
 use crate::{Error, Scope};
 pub(crate) use source::{Source, source};
 pub(crate) use target::{Target, relay_target, target};
 
 /// What the audit log calls a refusal.
 const OPERATION: &str = "amqp10/attach";
-/// Names of temporary queues that are gone, and addresses that mean something else to another broker.
-const UNCREATED_PREFIXES: [&str; 5] = ["~", "/", "$", "amq.", "amqp."];
 
 /// What the nodes of one connection share.
 pub(crate) struct ConnectionNodes {
@@ -120,38 +116,4 @@ pub(crate) fn end_on_withdrawal(
 
 fn queue_settings() -> QueueSettings {
     QueueSettings { body_bytes_max: Some(names::BODY_BYTES_MAX), ..QueueSettings::default() }
-}
-
-/// Follows an alias, or creates a missing queue. `action` is what the caller is about to do.
-async fn resolve(scope: &Scope, address: Address<'_>, action: AccessAction) -> Result<Node, Error> {
-    let Address { kind, name } = address;
-    if kind == NodeKind::Topic {
-        return Ok(Node::TopicString(name.to_owned()));
-    }
-    if let Some(node) = Box::pin(scope.state.names.resolve(&scope.namespace, name)).await? {
-        return Ok(node);
-    }
-    // JMS programs for Service Bus come here on a shared port. A new queue would hide their entity.
-    if let Some(node) = Box::pin(scope.state.names.service_bus_entity(&scope.namespace, name)).await? {
-        return Ok(node);
-    }
-    // Whoever may not use a name does not learn whether it exists.
-    require(scope, action, name)?;
-    let is_plain = !UNCREATED_PREFIXES.iter().any(|prefix| name.starts_with(prefix)) && !name.contains("::");
-    if !(scope.state.settings.auto_create && is_plain && scope.allows(AccessAction::Manage, name)) {
-        return Err(Error::not_found(name));
-    }
-    // A queue of that name would take the place of the subscription.
-    if Box::pin(scope.state.names.is_subscription_path(&scope.namespace, name)).await? {
-        return Err(Error::not_found(name));
-    }
-    scope.state.names.require_unreserved(&scope.namespace, name).await?;
-    scope.require(AccessAction::Manage, name, "amqp10/create")?;
-    // A transaction receives from one shard, and these clients cannot say where a queue belongs.
-    scope.state.names.ensure_topic(&scope.namespace, TREE).await?;
-    let admin = scope.own_client().admin().declaring(declarations::queue());
-    match Box::pin(admin.create_queue_beside(name, TREE, queue_settings())).await {
-        Ok(_) | Err(ClientError::AlreadyExists { .. }) => Ok(Node::Queue(name.to_owned())),
-        Err(error) => Err(error.into()),
-    }
 }

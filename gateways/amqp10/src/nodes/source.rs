@@ -6,8 +6,9 @@ use phalanx_gateway_amqp10_kit::connection::Link;
 use phalanx_gateway_amqp10_kit::names::{Node, TEMPORARY_PREFIX, can_be_native};
 use phalanx_gateway_amqp10_kit::rabbitmq::AttachedQueue;
 
+use super::resolve::{Resolved, resolve};
 use super::temporary::{self, TemporaryNode};
-use super::{ibm, require_while_attached, resolve, service_bus};
+use super::{ibm, require_while_attached, service_bus};
 use crate::address::{Address, MqLightAddress, NodeKind};
 use crate::selector::{Filters, decline_no_local};
 use crate::subscriptions::{self, Request, Subscriber};
@@ -58,31 +59,24 @@ async fn named_source(scope: &Scope, link: &Link, terminus: &mut Terminus) -> Re
     let filters = Filters::of(terminus)?;
     // An invalid selector is refused before anything is created.
     let selector = selector_for(scope, &filters, None).await?;
-    let browses = terminus.distribution_mode.as_deref() == Some("copy");
+    let browses = is_browser(terminus);
     let action = if browses { AccessAction::Browse } else { AccessAction::Receive };
     let text = terminus.address.as_deref().unwrap_or_default();
     let kind = NodeKind::of_capabilities(&terminus.capabilities);
     if let Some(node) = rabbitmq::Node::find(scope, text, kind).await? {
-        let AttachedQueue { name, is_quorum, retry_delay } =
-            node.attach_receiver(link, terminus.durable > 0).await?;
-        decline_no_local(terminus);
-        let queue = SourceQueue {
-            name,
-            selector,
-            browses,
-            rabbitmq: Some(node.into()),
-            is_quorum,
-            retry_delay,
-            ..SourceQueue::default()
-        };
-        return Ok(Source { queue: Some(queue), ..Source::default() });
+        return Box::pin(rabbitmq_source(scope, link, terminus, node, selector)).await;
     }
     let mq_light = MqLightAddress::parse(text).filter(|_| kind != Some(NodeKind::Queue));
     let address = match mq_light {
         Some(MqLightAddress { topic, .. }) => Address { kind: NodeKind::Topic, name: topic },
         None => Box::pin(ibm::read_address(scope, text, kind, action)).await?.0,
     };
-    let node = resolve(scope, address, action).await?;
+    let node = match resolve(scope, address, action).await? {
+        Resolved::General(node) => node,
+        Resolved::RabbitMq(node) => {
+            return Box::pin(rabbitmq_source(scope, link, terminus, node, selector)).await;
+        }
+    };
     let (Node::Queue(name) | Node::NativeTopic(name) | Node::TopicString(name)) = &node;
     if matches!(node, Node::NativeTopic(_)) && !can_be_native(name) {
         return Err(Error::not_allowed(format!(
@@ -119,6 +113,36 @@ async fn named_source(scope: &Scope, link: &Link, terminus: &mut Terminus) -> Re
     }
     let (subscriber, queue) = Box::pin(subscriptions::subscribe(scope, link, request)).await?;
     Ok(Source { queue: Some(queue), subscriber: Some(subscriber), temporary: None })
+}
+
+async fn rabbitmq_source(
+    scope: &Scope,
+    link: &Link,
+    terminus: &mut Terminus,
+    node: rabbitmq::Node,
+    mut selector: String,
+) -> Result<Source, Error> {
+    let AttachedQueue { name, is_quorum, retry_delay } =
+        node.attach_receiver(link, terminus.durable > 0).await?;
+    let browses = is_browser(terminus);
+    if node.is_older_queue() {
+        let (options, condition) = Filters::of(terminus)?.translate(scope, true)?;
+        selector = format!("{options}{condition}");
+    } else if !node.follows_rabbitmq() {
+        if !browses {
+            Box::pin(refuse_sessions(scope, &name)).await?;
+        }
+        selector = selector_for(scope, &Filters::of(terminus)?, Some(name.as_str())).await?;
+    }
+    decline_no_local(terminus);
+    let rabbitmq = Some(node.into());
+    let queue =
+        SourceQueue { name, selector, browses, rabbitmq, is_quorum, retry_delay, ..SourceQueue::default() };
+    Ok(Source { queue: Some(queue), ..Source::default() })
+}
+
+fn is_browser(terminus: &Terminus) -> bool {
+    terminus.distribution_mode.as_deref() == Some("copy")
 }
 
 pub(super) async fn selector_for(

@@ -8,11 +8,13 @@ use phalanx_client::{AccessAction, Message};
 use phalanx_gateway_amqp10_kit::connection::Link;
 use phalanx_gateway_amqp10_kit::message::jms;
 use phalanx_gateway_amqp10_kit::names::{Node, REFRESH_WAIT, TEMPORARY_PREFIX, copies, is_guarded};
+use phalanx_gateway_amqp10_kit::rabbitmq::Address;
 use phalanx_gateway_amqp10_kit::service_bus_jms::BusEntity;
 use phalanx_levels::Feature;
 
+use super::resolve::{Resolved, resolve};
 use super::temporary::TemporaryNode;
-use super::{ibm, require, resolve, service_bus};
+use super::{ibm, require, service_bus};
 use crate::address::NodeKind;
 use crate::overrides::Overrides;
 use crate::subscriptions::publisher_mark;
@@ -70,7 +72,14 @@ pub(crate) async fn target(scope: &Scope, link: &Link, reply: &mut Attach) -> Re
 
 /// The target of one message of the anonymous relay.
 pub(crate) async fn relay_target(scope: &Scope, to: &str, jms_dest: Option<i64>) -> Result<Target, Error> {
-    Box::pin(named_target(scope, to, jms_dest.and_then(NodeKind::of_jms_code))).await
+    let target = Box::pin(named_target(scope, to, jms_dest.and_then(NodeKind::of_jms_code))).await?;
+    // A bare name creates its queue here too, whoever's rules that gets.
+    if let Some(rabbitmq::Node { session, address: address @ Address::DeclaredQueue(_) }) = target.rabbitmq()
+        && !to.starts_with('/')
+    {
+        session.attach_sender(address, false).await?;
+    }
+    Ok(target)
 }
 
 async fn named_target(scope: &Scope, text: &str, kind: Option<NodeKind>) -> Result<Target, Error> {
@@ -87,7 +96,12 @@ async fn named_target(scope: &Scope, text: &str, kind: Option<NodeKind>) -> Resu
         });
     }
     let (address, mut overrides) = Box::pin(ibm::read_address(scope, text, kind, AccessAction::Send)).await?;
-    let node = resolve(scope, address, AccessAction::Send).await?;
+    let node = match resolve(scope, address, AccessAction::Send).await? {
+        Resolved::General(node) => node,
+        Resolved::RabbitMq(node) => {
+            return Ok(Target { destination: Destination::RabbitMq(node), overrides, temporary: None });
+        }
+    };
     match &node {
         Node::Queue(name) | Node::NativeTopic(name) => require(scope, AccessAction::Send, name)?,
         Node::TopicString(topic) => drop(publication(scope, topic).await?),
@@ -146,6 +160,26 @@ impl From<Node> for Destination {
 impl Target {
     pub(crate) fn rabbitmq(&self) -> Option<&rabbitmq::Node> {
         if let Destination::RabbitMq(node) = &self.destination { Some(node) } else { None }
+    }
+
+    pub(crate) fn follows_rabbitmq(&self) -> bool {
+        self.rabbitmq().is_some_and(rabbitmq::Node::follows_rabbitmq)
+    }
+
+    /// Gives a message what its destination needs before it is routed.
+    pub(crate) async fn adapt(&self, scope: &Scope, mut message: Message) -> Result<Message, Error> {
+        if self.rabbitmq().is_some_and(rabbitmq::Node::is_older_queue) {
+            // RabbitMQ's gateway lowers the priority, and selectors must still see it.
+            if scope.state.features.has(Feature::IgnoredPriorities) {
+                jms::ignore_priority(&mut message);
+            }
+        } else if !self.follows_rabbitmq() && scope.state.features.has(Feature::EffectivePriorities) {
+            jms::align_priority(&mut message, self.overrides.default_priority());
+        }
+        match self.rabbitmq().map(|node| &node.address) {
+            Some(Address::ForeignQueue(name)) => Box::pin(for_entity(scope, name, message)).await,
+            _ => Ok(message),
+        }
     }
 
     pub(crate) fn service_bus(&self) -> Option<&Arc<dyn BusEntity>> {

@@ -67,7 +67,9 @@ pub(crate) async fn session(scope: &Scope) -> Result<Arc<dyn Session>, Error> {
 /// Comes before each use of a node that is not RabbitMQ's.
 pub(crate) fn require_own_password(scope: &Scope) -> Result<(), Error> {
     if scope.connection.rabbitmq.is_imported {
-        return Err(Error::unauthorized("A password from RabbitMQ opens only addresses like /queues/QUEUE."));
+        return Err(Error::unauthorized(
+            "A password from RabbitMQ opens only its own queues, and addresses like /queues/QUEUE.",
+        ));
     }
     Ok(())
 }

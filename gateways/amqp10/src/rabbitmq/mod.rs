@@ -11,10 +11,10 @@ use phalanx_client::{AccessAction, Client};
 use phalanx_gateway::Resource;
 use phalanx_gateway_amqp10_kit::connection::Link;
 use phalanx_gateway_amqp10_kit::names::is_guarded;
-use phalanx_gateway_amqp10_kit::rabbitmq::{Address, AttachedQueue, DELAY_QUEUE, Session};
+use phalanx_gateway_amqp10_kit::rabbitmq::{Address, AttachedQueue, DELAY_QUEUE, QueueRules, Session};
 
 use crate::address::NodeKind;
-use crate::{Error, Scope, nodes};
+use crate::{Condition, Error, Scope, nodes};
 pub(crate) use connection::{HostConnection, require_own_password, session};
 
 /// An exchange or a queue of a virtual host.
@@ -24,7 +24,7 @@ pub(crate) struct Node {
 }
 
 impl Node {
-    /// `None`: the address is none of RabbitMQ's, and the caller may use others.
+    /// `None`: the address does not have one of RabbitMQ's forms.
     pub(crate) async fn find(
         scope: &Scope,
         text: &str,
@@ -36,8 +36,44 @@ impl Node {
             NodeKind::Topic => Address::parse_v2(text)?,
             _ => Address::parse_v2(text)?.or_else(|| Address::parse_v1(text)),
         };
-        let Some(address) = address else { return require_own_password(scope).map(|()| None) };
-        Ok(Some(Self { session: session(scope).await?, address }))
+        let Some(mut address) = address else { return Ok(None) };
+        let session = session(scope).await?;
+        if let Some(name) = address.queue()
+            && rules_of(scope, name).await? == QueueRules::Own
+        {
+            address = Address::ForeignQueue(name.to_owned());
+        }
+        Ok(Some(Self { session, address }))
+    }
+
+    /// `None`: the queue is not one of RabbitMQ's, or this node cannot serve it as one.
+    pub(crate) async fn of_own_queue(scope: &Scope, name: &str) -> Result<Option<Self>, Error> {
+        let address = match rules_of(scope, name).await? {
+            QueueRules::RabbitMq => Address::Queue(name.to_owned()),
+            QueueRules::OlderRabbitMq => Address::OlderQueue(name.to_owned()),
+            QueueRules::Own | QueueRules::OfAddress => return Ok(None),
+        };
+        match session(scope).await {
+            Ok(session) => Ok(Some(Self { session, address })),
+            // A copy of the queue may be in a namespace that is no virtual host.
+            Err(Error { condition: Condition::NotAllowed, .. }) => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// A missing queue, which RabbitMQ declares for a bare name as it does for `/queue/Q`.
+    pub(crate) async fn of_new_queue(scope: &Scope, name: &str) -> Result<Self, Error> {
+        Ok(Self { session: session(scope).await?, address: Address::DeclaredQueue(name.to_owned()) })
+    }
+
+    /// Whether RabbitMQ's rules hold for messages and outcomes. Its permissions hold in any case.
+    pub(crate) fn follows_rabbitmq(&self) -> bool {
+        !matches!(self.address, Address::ForeignQueue(_) | Address::OlderQueue(_))
+    }
+
+    /// Whether the address is an [`Address::OlderQueue`].
+    pub(crate) fn is_older_queue(&self) -> bool {
+        matches!(self.address, Address::OlderQueue(_))
     }
 
     /// Returns the queue to read. The link ends when the caller may no longer read it.
@@ -59,6 +95,13 @@ impl Node {
             }
         });
         Ok(queue)
+    }
+}
+
+async fn rules_of(scope: &Scope, queue: &str) -> Result<QueueRules, Error> {
+    match &scope.state.rabbitmq {
+        Some(broker) if !is_guarded(queue) => broker.rules_of(&scope.namespace, queue).await,
+        _ => Ok(QueueRules::OfAddress),
     }
 }
 

@@ -141,7 +141,7 @@ impl Browser<'_> {
 
     async fn next_bands(&self) -> Result<Vec<String>, Error> {
         let admin = self.scope.own_client().admin();
-        let info = admin.queue_info(&self.queue.name).await.map_err(source_error)?;
+        let info = admin.extended().queue_info(&self.queue.name).await.map_err(source_error)?;
         priority_bands(&admin, &info, &self.queue.selector, self.round.end).await.map_err(source_error)
     }
 

@@ -21,7 +21,7 @@ pub(super) async fn mode_for(
         return Ok(GroupMode::Labels);
     }
     // A sticky group would go back to the consumer that has let its lock expire.
-    if queue.rabbitmq.is_some() || (queue.has_expiring_locks() && queue.selector.is_empty()) {
+    if queue.follows_rabbitmq() || (queue.has_expiring_locks() && queue.selector.is_empty()) {
         return Ok(GroupMode::KeepLeases);
     }
     if is_subscription {

@@ -72,7 +72,7 @@ impl<'a> LinkOutcomes<'a> {
 
     /// How a message returns that has not failed.
     pub(super) fn on_release(&self) -> Action {
-        if self.keeps_leases && self.queue.rabbitmq.is_some() { Action::Requeue } else { Action::Release }
+        if self.keeps_leases && self.queue.follows_rabbitmq() { Action::Requeue } else { Action::Release }
     }
 
     /// A delayed retry follows RabbitMQ 4.3, where only failures count towards the delivery limit.
@@ -113,7 +113,7 @@ impl<'a> LinkOutcomes<'a> {
             }
             Some(DeliveryState::Modified { delivery_failed, undeliverable_here, message_annotations }) => {
                 let mut action = if *delivery_failed { Action::Abandon } else { self.release_for(outcome) };
-                if *undeliverable_here && self.queue.rabbitmq.is_some() {
+                if *undeliverable_here && Box::pin(self.dead_letters_undeliverable()).await {
                     action = Action::DeadLetter;
                 } else if *undeliverable_here {
                     self.note_undeliverable(tag.sequence);
@@ -125,6 +125,14 @@ impl<'a> LinkOutcomes<'a> {
             }
             _ => self.leases.on_failure().into(),
         })
+    }
+
+    /// An older queue of RabbitMQ does so under its bare name only if that drops nothing.
+    async fn dead_letters_undeliverable(&self) -> bool {
+        if self.queue.is_older_rabbitmq() {
+            return !self.rejects.are_parked(self.scope, self.link, self.queue).await;
+        }
+        self.queue.follows_rabbitmq()
     }
 
     /// Adds the delayed retry of RabbitMQ's quorum queues. A time in the outcome goes before their settings.

@@ -1,4 +1,4 @@
-//! Handles rejected messages, which Artemis keeps in its `DLQ`. A queue without a dead-letter queue would
+//! Handles rejected messages in a queue without a dead-letter target. Artemis keeps them, but the queue would
 //! drop them, so they are parked. But parked messages use capacity that senders need, which rejected ones
 //! never do in Artemis. Beyond a share of that capacity they are moved to the queue's own dead-letter queue,
 //! which has the queue's access rules.
@@ -37,7 +37,7 @@ pub(super) struct Rejects {
 impl Rejects {
     /// Whether a rejected message is parked instead. If the settings cannot be read, it is.
     pub(super) async fn are_parked(&self, scope: &Scope, link: &Link, queue: &SourceQueue) -> bool {
-        if queue.rabbitmq.is_some() {
+        if queue.follows_rabbitmq() {
             return false;
         }
         let last_answer = *self.last_answer.lock();

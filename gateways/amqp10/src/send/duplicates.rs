@@ -12,7 +12,7 @@ const DUPLICATE_ID: &str = "_AMQ_DUPL_ID";
 
 pub(super) fn set_id(scope: &Scope, target: &Target, message: &mut Message) {
     if let Some(id) = message.headers.get(DUPLICATE_ID).filter(|id| !id.is_empty())
-        && target.rabbitmq().is_none()
+        && !target.follows_rabbitmq()
         && scope.state.features.has(Feature::DedupOptions)
     {
         let topic = target.topic_string().unwrap_or_default();

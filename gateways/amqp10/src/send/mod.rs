@@ -31,7 +31,7 @@ pub(crate) async fn serve(scope: &Scope, link: &mut Link) -> Result<(), Error> {
     } else {
         Some(Box::pin(find_target(scope, link, &mut reply)).await?)
     };
-    if target.as_ref().is_some_and(|target| target.rabbitmq().is_some()) {
+    if target.as_ref().is_some_and(Target::follows_rabbitmq) {
         reply.max_message_size = Some(RABBITMQ_MESSAGE_BYTES_MAX);
     }
     link.accept_ordered(reply);
@@ -163,7 +163,7 @@ async fn read<'a>(
         sent = message::decode(scope, transfer, target.overrides)?;
     }
     duplicates::set_id(scope, target, &mut sent.message);
-    let message = sent.message;
+    let message = target.adapt(scope, sent.message).await?;
     // In JMS, a delivery delay holds up no other message, and a message can expire during it.
     let is_delayed = message.delay.is_some() || message.deliver_at.is_some();
     let is_affected = !message.group.is_empty() || message.ttl.is_some_and(|ttl| ttl.as_millis() == 1);

@@ -135,6 +135,9 @@ impl Request {
         let filter = if tests.len() > 1 { format!("({})", tests.join(") and (")) } else { tests.concat() };
         settings.filter = format!("{options}{filter}");
         settings.exclusive = !definition.shared;
+        if carrier != TEMPORARY_TREE {
+            settings.dead_letter = Box::pin(crate::default_targets::for_subscription(scope, carrier)).await?;
+        }
         self.lifetime.apply(&mut settings);
         Ok(settings)
     }

@@ -3,11 +3,13 @@
 
 mod client_ids;
 mod connections;
+mod default_targets;
 mod delays;
 mod failover;
 mod groups;
 mod memory;
 mod nodes;
+mod priorities;
 mod receiving;
 mod sending;
 mod stored;

@@ -104,6 +104,7 @@ async fn the_stored_form_stays_the_same() {
         .group("g")
         .header("phalanx-amqp10-delivery-mode", "NON_PERSISTENT")
         .header("phalanx-amqp10-user-id", "ann")
+        .header("phalanx-effective-priority", "4 0")
         .header("phalanx-amqp10-creation-time", "5")
         .header("phalanx-amqp10-group-id", "g")
         .header("phalanx-amqp10-group-sequence", "2")

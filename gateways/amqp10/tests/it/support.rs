@@ -1,5 +1,7 @@
 //! A gateway on a node in memory.
 
+use std::time::Duration;
+
 use phalanx_amqp10_wire::Open;
 use phalanx_client::Client;
 use phalanx_gateway::{Directory, OpenDirectory, Peer};
@@ -22,6 +24,23 @@ impl Fixture {
         let (broker, native) = start_node().await;
         let gateway = GatewayHandle::start::<Amqp10Gateway>(&native, settings, directory);
         Self { native, gateway, broker }
+    }
+
+    pub async fn start_at_level(level: u32) -> Self {
+        let broker = MemoryBroker::start_at_level(level).await.unwrap();
+        let native = broker.client().await.unwrap();
+        let gateway = GatewayHandle::start_at_level::<Amqp10Gateway>(level, &native, Settings::default());
+        Self { native, gateway, broker }
+    }
+
+    /// Removes the messages of a queue through the native API, one at a time. Returns their bodies.
+    pub async fn take_all(&self, queue: &str) -> Vec<String> {
+        let receiver = self.native.receiver(queue).auto_ack();
+        let mut bodies = Vec::new();
+        while let Some(one) = receiver.receive(1, Duration::from_secs(2)).await.unwrap().pop() {
+            bodies.push(String::from_utf8_lossy(&one.message().body).into_owned());
+        }
+        bodies
     }
 
     pub async fn connect(&self) -> RawClient {

@@ -19,8 +19,6 @@ use crate::errors::{Error, Reason};
 use crate::limits::{EXPIRY_MS_MAX, PRIORITY_MAX};
 use crate::now_ms;
 
-/// The priority of all messages before version 3.
-const JMS_PRIORITY_DEFAULT: u8 = 4;
 /// The annotation that says what a reply address is, and its value for a queue.
 const JMS_REPLY_KIND: &str = "x-opt-jms-reply-to";
 const JMS_QUEUE: i8 = 0;
@@ -54,7 +52,7 @@ impl SentMessage {
         }
         let text = String::from_utf8(request.body().to_vec())
             .map_err(|error| Reason::Invalid.because(format!("The body is no text: {error}.")))?;
-        let priority = (version != Version::V3).then_some(JMS_PRIORITY_DEFAULT);
+        let priority = (version != Version::V3).then_some(jms::DEFAULT_PRIORITY);
         let mut message = Self { text, media_type, priority, ..Self::default() };
         for (name, value) in headers.iter().filter(|(_, value)| !value.is_empty()) {
             let outcome = message.set(name.as_str(), &header_text(value), version, queue_manager);

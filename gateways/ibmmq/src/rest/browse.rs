@@ -54,7 +54,7 @@ async fn browse(
 ) -> Result<(), Error> {
     let queue = destination::queue(call, AccessAction::Browse).await?.name;
     let admin = call.client.admin();
-    let info = admin.queue_info(&queue).await?;
+    let info = admin.extended().queue_info(&queue).await?;
     let ids = call.state.message_ids.ids(info.queue.uid).await?;
     let selector = call.query.conditions(&ids, info.queue.uid).join(" and ");
     for filter in Box::pin(priority_bands(&admin, &info, &selector, 0)).await? {

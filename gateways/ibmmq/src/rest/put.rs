@@ -5,6 +5,7 @@ use http::{Request, StatusCode};
 use phalanx_client::{AccessAction, Client, Error as ClientError, Message};
 use phalanx_gateway::Resource;
 use phalanx_gateway::publish::SendRequest;
+use phalanx_gateway_amqp10_kit::message::jms;
 use phalanx_gateway_amqp10_kit::names::{client_for, copies};
 use phalanx_levels::Feature;
 
@@ -13,7 +14,7 @@ use super::route::Operation;
 use super::{Call, Outcome, empty_response};
 use crate::errors::{Error, Reason};
 use crate::message::ids::{self, IdKind};
-use crate::message::{MESSAGE_ID, SentMessage};
+use crate::message::{MESSAGE_ID, SentMessage, Version};
 
 pub(super) async fn put(call: Call, request: &Request<Bytes>) -> Outcome {
     let route = &call.route;
@@ -29,7 +30,11 @@ pub(super) async fn put(call: Call, request: &Request<Bytes>) -> Outcome {
     let shown_id = ids::show(&id, IdKind::Message, route.version);
     let sent = SentMessage::read(request, route.version, &route.queue_manager)?;
     let takes_many_headers = call.state.features.has(Feature::MessageLimits);
-    let message = sent.into_native(id, default_priority, takes_many_headers)?;
+    let mut message = sent.into_native(id, default_priority, takes_many_headers)?;
+    if call.state.features.has(Feature::EffectivePriorities) {
+        let default = if route.version == Version::V3 { default_priority } else { jms::DEFAULT_PRIORITY };
+        jms::align_priority(&mut message, default);
+    }
     match destination {
         Destination::Queue(queue) => send(&call, &queue, message).await?,
         Destination::NativeTopic(name) => store(&call, &call.client, &name, message).await?,

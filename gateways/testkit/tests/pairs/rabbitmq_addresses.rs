@@ -1,5 +1,7 @@
 //! The gateway for AMQP 1.0 with the exchanges of that for 0-9-1: what a real RabbitMQ cannot judge.
 
+mod rules;
+
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -51,11 +53,19 @@ impl Scenario {
     }
 
     pub async fn with_settings(settings: Settings) -> Self {
-        let (broker, native) = start_node().await;
+        Self::on(MemoryBroker::start().await.unwrap(), settings, Default::default()).await
+    }
+
+    pub async fn on(
+        broker: MemoryBroker,
+        settings: Settings,
+        of_amqp10: phalanx_gateway_amqp10::Settings,
+    ) -> Self {
+        let native = broker.client().await.unwrap();
         let interfaces = Interfaces::default();
         let gateways = [
             start::<AmqpGateway>(&native, &interfaces, settings),
-            start::<Amqp10Gateway>(&native, &interfaces, Default::default()),
+            start::<Amqp10Gateway>(&native, &interfaces, of_amqp10),
         ];
         let mut client = RawClient::new(gateways[1].socket(Peer::default())).open("").await;
         let paired = |attach| Attach {

@@ -1,7 +1,7 @@
 //! Imports a definitions file, and reports what it cannot create. It deletes nothing, so an import can safely
 //! be run again.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fmt;
 
 use futures::future::BoxFuture;
@@ -10,6 +10,8 @@ use http::StatusCode;
 use parking_lot::Mutex;
 use phalanx_client::Client;
 use phalanx_gateway::{Caller, Callers, Features, OpenDirectory};
+use phalanx_gateway_amqp10_kit::stored_names::{NEW_QUEUES_OF_RABBITMQ, NEW_QUEUES_RECORD};
+use phalanx_levels::Feature;
 use serde::Serialize;
 
 use super::OPERATOR_POLICY;
@@ -52,6 +54,37 @@ pub struct ImportReport {
     pub warnings: Vec<ImportProblem>,
     /// Items that were not imported.
     pub failed: Vec<ImportProblem>,
+    /// The namespaces of the file's virtual hosts.
+    #[serde(skip)]
+    namespaces: BTreeSet<String>,
+}
+
+impl ImportReport {
+    /// Gives RabbitMQ's rules to the queues that links of AMQP 1.0 create in the file's virtual hosts.
+    ///
+    /// # Errors
+    /// The cluster's feature level is too low, or a record could not be stored.
+    #[must_use]
+    pub fn claim_link_queues<'a>(&'a self, client: &'a Client) -> BoxFuture<'a, Result<(), String>> {
+        Box::pin(async move {
+            let features = Features::read_or_assume(client).await.map_err(|error| error.to_string())?;
+            if !features.has(Feature::LinkQueues) {
+                return Err(format!(
+                    "the rules of new queues need feature level {}",
+                    Feature::LinkQueues.level()
+                ));
+            }
+            let (kind, key) = NEW_QUEUES_RECORD;
+            for namespace in &self.namespaces {
+                let records = client.in_namespace(namespace).records();
+                records
+                    .put(kind, key, NEW_QUEUES_OF_RABBITMQ, None)
+                    .await
+                    .map_err(|error| error.to_string())?;
+            }
+            Ok(())
+        })
+    }
 }
 
 /// Something of a file of definitions that Phalanx could not take.
@@ -135,6 +168,8 @@ pub(super) struct Import<'a> {
     /// Takes the place of the virtual hosts that items name.
     host: Option<&'a str>,
     sessions: Mutex<HashMap<String, Session>>,
+    /// The namespaces of the virtual hosts that the file lists.
+    listed: Mutex<BTreeSet<String>>,
     access: tokio::sync::Mutex<AccessImport>,
 }
 
@@ -146,7 +181,7 @@ impl<'a> Import<'a> {
         host: Option<&'a str>,
     ) -> Self {
         let access = AccessImport::new(users).into();
-        Self { topology, caller, host, sessions: Mutex::default(), access }
+        Self { topology, caller, host, sessions: Mutex::default(), listed: Mutex::default(), access }
     }
 
     pub(super) async fn run(&self, mut document: Fields) -> Result<ImportReport> {
@@ -179,7 +214,9 @@ impl<'a> Import<'a> {
             }
         }
         let sessions = std::mem::take(&mut *self.sessions.lock());
+        report.namespaces = std::mem::take(&mut *self.listed.lock());
         for session in sessions.into_values() {
+            report.namespaces.insert(namespace_of(session.vhost()).to_owned());
             session.policies().apply().await?;
         }
         Ok(report)
@@ -209,6 +246,7 @@ impl<'a> Import<'a> {
             "vhosts" => {
                 let name = name?;
                 self.topology.put_host(self.caller, name, hosts::read(item)?).await?;
+                self.listed.lock().insert(namespace_of(name).to_owned());
                 let unprotected = hosts::protect_if_asked(self.topology, self.caller, name, item).await?;
                 let untraced = hosts::tracing_warning(item).map(str::to_owned);
                 return Ok(warning(unprotected.into_iter().chain(untraced).collect()));

@@ -200,7 +200,7 @@ impl Queues<'_> {
     /// `None`: the name is taken by now, or not free yet.
     async fn create_queue(self, name: &str, mut declared: DeclaredQueue) -> Result<Option<QueueStatus>> {
         let host = &self.session.host;
-        let admin = host.client.admin().declaring(declarations::queue());
+        let admin = host.client.admin().declaring(declarations::queue(&declared));
         let admin = admin.extended();
         self.check_creation(name, &declared)?;
         declared.set_at_level = host.length_limits.mark_for(&declared.arguments);

@@ -36,6 +36,8 @@ pub(in crate::topology) struct CachedQueue {
     /// Whether the queue has `x-expires` and no consumer, so that it may expire before this cache entry does.
     may_expire: bool,
     uid: u64,
+    /// Whether the nodes decide what a priority counts as in the queue.
+    limits_priorities: bool,
     /// When its read began.
     read_at: Instant,
 }
@@ -60,9 +62,10 @@ impl CachedQueue {
         argument.is_some_and(|value| *value == true || *value == "true")
     }
 
-    /// Queues of other protocols have all priorities.
+    /// The priority to store. Only the older queues of this gateway need it lowered.
     pub(in crate::topology) fn priority(&self, wanted: u8, features: &Features) -> u8 {
-        let priority = self.declared.as_ref().map_or(wanted, |declared| declared.priority(wanted));
+        let declared = self.declared.as_ref().filter(|_| !self.limits_priorities);
+        let priority = declared.map_or(wanted, |declared| declared.priority(wanted));
         let is_known = priority <= OLDER_PRIORITY_MAX || features.has(Feature::MessageLimits);
         if is_known { priority } else { OLDER_PRIORITY_MAX }
     }
@@ -90,6 +93,7 @@ impl QueueStore {
                 declared: DeclaredQueue::of(&info.queue),
                 may_expire,
                 uid: info.queue.uid,
+                limits_priorities: info.declaration().traits.limits_priorities(),
                 read_at,
             })))
         };
