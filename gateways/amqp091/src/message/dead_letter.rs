@@ -1,7 +1,7 @@
 //! The message that a dead-letter exchange publishes.
 //!
-//! It is the stored one with RabbitMQ's changes, so that receivers of its sender's protocol get all else as it
-//! was sent. The header with the properties gets only what no other header has: deliveries add the rest.
+//! It is the stored one with RabbitMQ's changes, so that receivers of its sender's protocol get all else as
+//! it was sent. The header with the properties gets only what no other header has: deliveries add the rest.
 
 use std::collections::BTreeSet;
 

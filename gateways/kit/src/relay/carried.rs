@@ -1,8 +1,8 @@
 //! What a dead letter keeps when a relay sends it on.
 //!
-//! A relay must not build its copy from its own protocol's view of a message: that view has none of the types,
-//! ids and fields that other protocols keep in private headers. It starts from the stored message instead,
-//! and changes only what its original changes. User headers stay escaped, so none becomes a private one.
+//! A relay must not build its copy from its own protocol's view of a message: that view has none of the
+//! types, ids and fields that other protocols keep in private headers. It starts from the stored message
+//! instead, and changes only what its original changes. User headers stay escaped, so none becomes private.
 
 use phalanx_client::Message;
 use phalanx_client::headers::{REGISTRY, amqp10, amqp091, dead_letter, servicebus};

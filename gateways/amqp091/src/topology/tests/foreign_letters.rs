@@ -4,9 +4,10 @@ use phalanx_amqp10_wire::{
     Body, Header, Message as Sections, Properties as Amqp10Properties, Value as Typed,
 };
 use phalanx_client::Message;
-use phalanx_client::headers::dead_letter::FIRST_ORIGIN;
+use phalanx_client::headers::dead_letter::{FIRST_ORIGIN, HISTORY, ORIGIN};
 use phalanx_client::headers::{REGISTRY, amqp10, kafka, pubsub, servicebus, sqs, stored_name, types};
 use phalanx_gateway::message_ids::Origin;
+use phalanx_gateway::relay::carry_over;
 use phalanx_gateway_amqp10_kit::message::{from_native, jms, to_native};
 
 use super::dead_letters::expiring_to;
@@ -127,4 +128,18 @@ fn below_its_feature_level_a_dead_letter_is_stored_as_older_gateways_store_it() 
     let older = Features::at(10);
     let expected = letter.clone().into_stored(&older).unwrap().group("g");
     assert_eq!(letter.into_dead_letter(&stored, &older).unwrap(), expected);
+}
+
+#[test]
+fn the_stored_first_origin_stays_the_same_and_counts_until_a_move() {
+    let golden = include_str!("../../../tests/golden/first-origin.txt").trim_end();
+    let died = |message: Message, origin: &str, history: &str| {
+        carry_over(&message.header(ORIGIN, origin.to_owned()).header(HISTORY, history.to_owned()))
+    };
+    let first = died(Message::default(), "7 9 1000", "2000 expired 0 a");
+    assert_eq!(first, Message::default().header("phalanx-dead-letter-first-origin", golden));
+    assert_eq!(died(first.clone(), "8 1 2000", "2000 expired 0 a\n3000 rejected 1 b"), first);
+    let moved = died(first, "9 1 3000", "2000 expired 0 a\n3000 moved 0 b\n4000 expired 0 c");
+    assert_eq!(moved.headers[FIRST_ORIGIN], "9 1 3000");
+    assert_eq!(died(Message::default(), "7 0 1000", "1000 overflow 0 a"), Message::default());
 }

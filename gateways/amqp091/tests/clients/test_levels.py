@@ -1,0 +1,31 @@
+"""A node tells its gateways the feature level of the cluster, at its start and when it rises."""
+
+import pika
+from phalanx_harness import Cluster, wait_until
+
+#: From the next level on, a dead-letter exchange keeps the private headers of other protocols.
+FIRST_LEVEL = 10
+
+
+def keeps_private_headers(cluster, source):
+    """Whether the gateway lets an SQS attribute keep its type behind a dead-letter exchange."""
+    target = f"{source}-done"
+    arguments = {"x-message-ttl": 1, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": target}
+    with pika.BlockingConnection(pika.URLParameters(f"amqp://{cluster.gateway_addresses[1]}")) as connection:
+        channel = connection.channel()
+        channel.queue_declare(target, durable=True)
+        channel.queue_declare(source, durable=True, arguments=arguments)
+        cluster.ask("send", source, "body", "--header", "n=5", "--header", 'sqs-types={"n":"Number"}')
+        wait_until("the dead letter", lambda: channel.queue_declare(target, passive=True).method.message_count)
+    return "sqs-types" in cluster.run("queue", "peek", target, "-o", "json").stdout
+
+
+def test_a_gateway_has_the_level_when_an_upgrade_returns_and_after_a_restart(phalanx):
+    with Cluster(phalanx, nodes=(1,), shards=1, gateway="amqp", first_level=FIRST_LEVEL) as cluster:
+        assert not keeps_private_headers(cluster, "before")
+        cluster.raise_level()
+        assert keeps_private_headers(cluster, "after")
+        # The node's plan still has the level at which it has founded the cluster.
+        cluster.kill(1)
+        cluster.restart(1)
+        assert keeps_private_headers(cluster, "restarted")
