@@ -164,6 +164,10 @@ impl<'a> RegionalName<'a> {
         if owner.is_some() {
             return Ok(own(scoped, has_scoped));
         }
+        let features = &self.call.state.features;
+        if !features.has(Feature::Records) {
+            return Ok(if has_scoped { own(scoped, true) } else { shared });
+        }
         let is_shared = shared.exists || records::is_pinned(&client, &stored).await?;
         if !is_shared && records::claimant(&client, &stored).await?.is_some_and(|other| other != region) {
             return Ok(own(scoped, has_scoped));
@@ -173,7 +177,6 @@ impl<'a> RegionalName<'a> {
             warn_if_unrecorded(&scoped_stored, Box::pin(records::pin(&client, &scoped_stored, region)).await);
             return Ok(own(scoped, has_scoped));
         }
-        let features = &self.call.state.features;
         if shared.exists && self.may(AccessAction::Observe, &stored) && features.has(Feature::Regions) {
             warn_if_unrecorded(&stored, Box::pin(note_shared_use(&client, &stored, region)).await);
         }

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 
-use phalanx_client::{Client, Error, Record};
+use phalanx_client::{Client, Error};
 
 use crate::call::hashed_id;
 
@@ -28,7 +28,7 @@ struct ClaimBucket {
 impl ClaimBucket {
     async fn read(client: &Client, stored: &str) -> Result<Self, Error> {
         let key = bucket_key(stored);
-        let Some(record) = get(client, &key).await? else { return Ok(Self::default()) };
+        let Some(record) = client.records().get(KIND, &key).await? else { return Ok(Self::default()) };
         let claims = serde_json::from_slice(&record.value).map_err(|error| Error::Invalid {
             message: format!("the record {key} of the kind {KIND} is damaged: {error}"),
         })?;
@@ -76,7 +76,7 @@ pub(super) async fn claim(client: &Client, stored: &str, region: &str) -> Result
 }
 
 pub(super) async fn is_pinned(client: &Client, stored: &str) -> Result<bool, Error> {
-    Ok(get(client, stored).await?.is_some())
+    Ok(client.records().get(KIND, stored).await?.is_some())
 }
 
 /// `region` only tells operators who needed the pin.
@@ -87,13 +87,6 @@ pub(super) async fn pin(client: &Client, stored: &str, region: &str) -> Result<(
     match client.records().put(KIND, stored, region.to_owned(), Some(0)).await {
         Err(Error::VersionMismatch { .. }) => Ok(()),
         written => written.map(drop),
-    }
-}
-
-async fn get(client: &Client, key: &str) -> Result<Option<Record>, Error> {
-    match client.records().get(KIND, key).await {
-        Err(error) if error.needs_feature_level() || error.is_unsupported() => Ok(None),
-        read => read,
     }
 }
 

@@ -2,6 +2,7 @@
 
 use phalanx_client::{Admin, Error, MessageState, Peek, PurgeOptions, QueueInfo, Selection, SelectionAction};
 use phalanx_gateway_amqp10_kit::rabbitmq::retries;
+use phalanx_levels::Feature;
 
 use super::{DeclaredQueue, Queues};
 use crate::topology::errors::{Result, precondition_failed};
@@ -24,12 +25,14 @@ impl Queues<'_> {
         let has_delays =
             info.delayed > 0 || host.records.read().exchanges.values().any(|one| one.kind == DELAYED_KIND);
         if has_delays && DeclaredQueue::of(&info.queue).is_some() {
-            match self.delete_undelayed(name, &info).await {
-                Err(error) if error.needs_feature_level() && info.delayed == 0 => {}
-                Err(error) if error.needs_feature_level() => {
-                    return Err(precondition_failed(error.to_string()));
-                }
-                deleted => return Ok(deleted?.saturating_sub(uncounted) as u32),
+            if host.features.has(Feature::Take) {
+                return Ok(self.delete_undelayed(name, &info).await?.saturating_sub(uncounted) as u32);
+            }
+            if info.delayed > 0 {
+                return Err(precondition_failed(format!(
+                    "a purge with delayed messages needs feature level {}: run `phalanx cluster upgrade`",
+                    Feature::Take.level()
+                )));
             }
         }
         let mut options = PurgeOptions::default();

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use futures::future::try_join_all;
 use phalanx_client::{Error, Peek, SettleItem, SettleOutcome};
+use phalanx_levels::Feature;
 
 use super::{Change, Delivery, invalid_handle, not_in_flight};
 use crate::call::{Call, QueueAddress};
@@ -44,7 +45,7 @@ async fn settle_one(
         Change::Delete => {
             Err(invalid_value("ReceiptHandle", &delivery.text, "The receipt handle has expired."))
         }
-        Change::Hide(time) if hide(address, queue.is_fifo(), handle, time).await? => Ok(()),
+        Change::Hide(time) if hide(call, address, queue.is_fifo(), handle, time).await? => Ok(()),
         // It has returned already, which is what the caller wants.
         Change::Hide(Duration::ZERO)
             if queue.is_fifo() && is_stored(call, address, handle.sequence).await? =>
@@ -63,15 +64,19 @@ fn attempts_max(is_fifo: bool, handle: ReceiptHandle) -> u32 {
 
 /// Returns whether the message is now hidden for this time.
 async fn hide(
+    call: &Call,
     address: &QueueAddress,
     is_fifo: bool,
     handle: ReceiptHandle,
     time: Duration,
 ) -> Result<bool, Error> {
+    if !call.state.features.has(Feature::ReceiverOptions) {
+        return Ok(false);
+    }
     let nack = [SettleItem::late_nack(handle.token, handle.sequence, attempts_max(is_fifo, handle), time)];
     match address.client.settle_as(&address.name, handle.consumer, &nack).await {
-        // A node of version 0.1 takes the item for malformed.
-        Err(error) if error.needs_feature_level() || matches!(error, Error::Invalid { .. }) => Ok(false),
+        // The client's handle may have numbers that no delivery has.
+        Err(Error::Invalid { .. }) => Ok(false),
         outcomes => Ok(outcomes? == [SettleOutcome::Nacked]),
     }
 }
@@ -83,11 +88,10 @@ async fn delete(
     is_fifo: bool,
     handle: ReceiptHandle,
 ) -> Result<bool, Error> {
-    let ack = [SettleItem::late_ack(handle.token, handle.sequence, attempts_max(is_fifo, handle))];
-    match address.client.settle_as(&address.name, handle.consumer, &ack).await {
-        Ok(outcomes) => return Ok(!is_fifo || outcomes == [SettleOutcome::Acked]),
-        Err(error) if error.needs_feature_level() => {}
-        Err(error) => return Err(error),
+    if call.state.features.has(Feature::GatewayOptions) {
+        let ack = [SettleItem::late_ack(handle.token, handle.sequence, attempts_max(is_fifo, handle))];
+        let outcomes = address.client.settle_as(&address.name, handle.consumer, &ack).await?;
+        return Ok(!is_fifo || outcomes == [SettleOutcome::Acked]);
     }
     // A cluster without late acks deletes by sequence, for callers that may manage the queue.
     if !is_fifo {
