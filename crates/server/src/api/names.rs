@@ -2,12 +2,16 @@
 //! that is reserved for temporary queues.
 //!
 //! Only the API checks this, and only at creation. An existing object keeps such a name in every call, and in
-//! a restore. The state machine has no such rule, because replicas of two versions must agree.
+//! a restore. The state machine has no such rule, because replicas of two versions must agree. For the same
+//! reason, the API checks that a name has no other owner until the catalog does so itself.
 
-use phalanx_state_machine::catalog::Catalog;
-use phalanx_state_machine::command::{Access, CommandKind, CreateQueue, QueueKind};
+use phalanx_levels::Feature;
+use phalanx_state_machine::catalog::{Catalog, QueueEntry};
+use phalanx_state_machine::command::{Access, Annotations, CommandKind, CreateQueue, QueueKind};
 use phalanx_state_machine::machine::Machine;
 use phalanx_state_machine::parts::Part;
+use phalanx_state_machine::recogniser::is_alias_record;
+use phalanx_state_machine::reply::Rejection;
 use tokio::time::Instant;
 use tonic::Status;
 
@@ -33,6 +37,7 @@ pub(super) async fn check_new_names(
     deadline: Instant,
     command: &CommandKind,
 ) -> Result<(), Status> {
+    check_owner(replica, deadline, command).await?;
     let without_annotations = match command {
         CommandKind::CreateAnnotated(create) => Some(CommandKind::CreateQueue(create.queue.clone())),
         _ => None,
@@ -46,6 +51,52 @@ pub(super) async fn check_new_names(
     replica.group.read(|machine| {
         let problem = problems.iter().find(|objection| !(objection.is_exempt)(machine, command));
         problem.map_or(Ok(()), |objection| Err(status::invalid(objection.field, &objection.why)))
+    })
+}
+
+/// Below the feature level, rejects a name that another object has in another spelling. Two creations that
+/// overlap can both pass.
+async fn check_owner(replica: &Replica, deadline: Instant, command: &CommandKind) -> Result<(), Status> {
+    let takes_name = match command {
+        CommandKind::CreateQueue(_) | CommandKind::CreateAnnotated(_) => true,
+        CommandKind::PutRecord(put) => is_alias_record(&put.kind),
+        _ => false,
+    };
+    let is_below = |machine: &Machine| {
+        machine.catalog_state().is_some_and(|catalog| !Feature::Declarations.is_in(catalog.level()))
+    };
+    if !takes_name || !replica.group.read(is_below) {
+        return Ok(());
+    }
+    catalog_reader::linearize(replica, time_left(deadline)).await?;
+    let checked = replica.group.read(|machine| match (machine.catalog_state(), command) {
+        (Some(catalog), CommandKind::CreateQueue(create)) => {
+            check_creation(catalog, create, &Annotations::new())
+        }
+        (Some(catalog), CommandKind::CreateAnnotated(create)) => {
+            check_creation(catalog, &create.queue, &create.annotations)
+        }
+        (Some(catalog), CommandKind::PutRecord(put)) => catalog.check_record_name_is_free(put),
+        _ => Ok(()),
+    });
+    checked.map_err(|rejection| status::from_rejection(&rejection))
+}
+
+fn check_creation(
+    catalog: &Catalog,
+    create: &CreateQueue,
+    annotations: &Annotations,
+) -> Result<(), Rejection> {
+    if catalog.lookup(&create.namespace, &create.name).is_some() {
+        return Ok(());
+    }
+    catalog.check_name_is_free(&QueueEntry {
+        namespace: create.namespace.clone(),
+        name: create.name.clone(),
+        kind: create.kind,
+        settings: create.settings.clone(),
+        annotations: annotations.clone(),
+        ..QueueEntry::default()
     })
 }
 

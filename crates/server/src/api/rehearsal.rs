@@ -51,7 +51,7 @@ impl Rehearsal {
             ..GroupRow::default()
         };
         let mut rehearsal = Self {
-            catalog: Catalog::new(),
+            catalog: Catalog::for_copies(),
             namespace: namespace.to_owned(),
             schedules: BTreeMap::new(),
             counted: BTreeSet::new(),

@@ -5,11 +5,12 @@ use std::sync::Arc;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use http::HeaderValue;
-use phalanx_client::AccessAction::{Browse, Manage, Observe, Receive, Subscribe};
+use phalanx_client::AccessAction::{Browse, Manage, Observe, Receive, Send, Subscribe};
 use phalanx_client::{
     Access, AccessAction, AccessNames, AccessQuestion, AccessRule, Admin, Annotations, QueueSettings,
     SubscriptionSettings, TopicSettings,
 };
+use phalanx_levels::Feature;
 use phalanx_proto::v1;
 use phalanx_proto::v1::access_control_client::AccessControlClient;
 
@@ -104,4 +105,54 @@ async fn a_rule_has_the_effect_that_it_reads_as_or_a_warning() {
     assert_older_client_cannot_drop_subscribe(&cluster).await;
     assert_new_namesakes_are_closed(&root, &ann).await;
     cluster.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn after_an_upgrade_from_any_level_only_entities_ignore_case() {
+    for level in [Feature::ObjectRules.level() - 1, Feature::ObjectRules.level()] {
+        let dir = tempfile::tempdir().unwrap();
+        let mut cluster = with_access_rules(TestCluster::new(1), 1, dir.path(), "");
+        cluster.founding_level = level;
+        cluster.start_all().await;
+        let client = user(&cluster, 1, "administrator", PASSWORD).await.unwrap();
+        let root = client.admin();
+        let mark = || Annotations::from([("servicebus.entity".to_owned(), "{}".into())]);
+        for (name, annotations) in
+            [("Audit", Annotations::new()), ("audit", Annotations::new()), ("pay", mark())]
+        {
+            root.create_queue_with(name, QueueSettings::default(), annotations).await.unwrap();
+        }
+        // The leader refuses these before the catalog does.
+        root.create_queue("JOBS", QueueSettings::default()).await.unwrap();
+        for refusal in [
+            root.create_queue("Pay", QueueSettings::default()).await.unwrap_err(),
+            root.create_queue_with("jobs", QueueSettings::default(), mark()).await.unwrap_err(),
+            client.records().put("mq.alias", "PAY", "queue:JOBS", None).await.unwrap_err(),
+        ] {
+            assert!(refusal.to_string().contains("another spelling"), "{refusal}");
+        }
+        let denials = ["Audit", "Pay", "t"].map(|name| exactly(true, &[Send], name));
+        set_rules(&root, [&[rule(&[Send, Manage], "")], &denials[..]].concat()).await;
+        let mut preview = root.access_warnings().await.unwrap();
+        preview.retain(|warning| warning.awaits_upgrade);
+        let part = if Feature::ObjectRules.is_in(level) { "stops denying `audit`" } else { "covers `pay`" };
+        assert!(preview.len() == 1 && preview[0].text.contains(part), "{preview:?}");
+
+        root.upgrade().await.unwrap();
+        root.create_topic("t~0", TopicSettings::default()).await.unwrap();
+        let ann = user(&cluster, 1, "ann", PASSWORD).await.unwrap();
+        let unmarked = Some(Annotations::new());
+        ann.admin()
+            .extended()
+            .update_queue("pay", QueueSettings::default().into(), unmarked, None)
+            .await
+            .unwrap();
+        for name in ["t~0", "audit"] {
+            ann.send(name, ["m"]).await.unwrap();
+        }
+        for name in ["Audit", "pay"] {
+            denied(ann.send(name, ["m"]).await, "may not");
+        }
+        cluster.stop_all().await;
+    }
 }

@@ -89,6 +89,10 @@ impl Catalog {
 
     /// Gives a new row its uid, and adds it.
     fn add_queue(&mut self, mut entry: QueueEntry) -> Result<Reply, Rejection> {
+        if Feature::Declarations.is_in(self.level()) {
+            self.check_name_is_free(&entry)?;
+            entry.stands_in_for_partition = self.would_stand_in_for_partition(&entry);
+        }
         self.check_quota(&entry.namespace, std::slice::from_ref(&entry))?;
         if entry.is_partitioned() {
             self.check_inherits_no_binding(&entry)?;

@@ -24,6 +24,7 @@ mod load;
 mod members;
 mod moves;
 mod name_digests;
+mod name_owners;
 pub mod names;
 mod namespace;
 mod owners;
@@ -37,6 +38,7 @@ mod restore;
 mod rows;
 pub mod settings;
 mod shards;
+mod spellings;
 mod standalone;
 mod subscriptions;
 mod unknown_settings;
@@ -181,6 +183,13 @@ pub struct QueueEntry {
     /// What its creator has said that it is. Absent = it is [recognised](crate::recogniser).
     #[prost(message, optional, tag = "300")]
     pub declaration: Option<crate::command::Declaration>,
+    /// It was recognised as an entity until an update removed its mark. Access rules still take it for one.
+    #[prost(bool, tag = "310")]
+    pub was_entity: bool,
+    /// It is no partition, but was created under the name of one while their topic existed. So the clients of
+    /// that topic may reach it.
+    #[prost(bool, tag = "311")]
+    pub stands_in_for_partition: bool,
 }
 
 /// The migration of a queue to another shard. Stored.
@@ -311,6 +320,8 @@ pub struct Catalog {
     name_digests: NameDigests,
     /// The standalone subscriptions, by topic. Derived from `queues`.
     standalone: standalone::StandaloneIndex,
+    /// See [`Self::for_copies`].
+    admits_shared_names: bool,
     /// Sum of the hashes of all rows. Derived from the rows.
     digest: u64,
     /// Sum of the hashes of the rows of nodes and groups.

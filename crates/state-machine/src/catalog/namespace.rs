@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 
 use super::QueueEntry;
+use super::spellings::SpellingIndex;
 use crate::command::QueueKind;
 use crate::ids::QueueUid;
 use crate::limits::OUTBOX_PREFIX;
@@ -19,6 +20,7 @@ const KINDS: [QueueKind; 4] =
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Namespace {
     uids_by_kind: [BTreeMap<String, QueueUid>; KINDS.len()],
+    pub(super) spellings: SpellingIndex,
     user_usage: Usage,
     gateway_usage: Usage,
 }
@@ -82,6 +84,7 @@ impl Namespace {
             Some(before) => self.subtract_bytes(before),
             None => {
                 self.uids_by_kind[entry.kind() as usize].insert(entry.name.clone(), entry.uid);
+                self.spellings.insert(entry);
                 self.usage_mut(entry).rows += u64::from(counts_in_quota(entry));
                 self.usage_mut(entry).dead_letter_rows += u64::from(entry.is_own_dead_letter_queue());
             }
@@ -91,6 +94,7 @@ impl Namespace {
 
     pub(super) fn remove(&mut self, entry: &QueueEntry) {
         self.uids_by_kind[entry.kind() as usize].remove(&entry.name);
+        self.spellings.remove(entry);
         let usage = self.usage_mut(entry);
         usage.rows = usage.rows.saturating_sub(counts_in_quota(entry).into());
         usage.dead_letter_rows =

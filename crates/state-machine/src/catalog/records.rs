@@ -133,6 +133,9 @@ impl Catalog {
             request: *request,
         };
         row.check().map_err(Rejection::Invalid)?;
+        if Feature::Declarations.is_in(self.level()) {
+            self.check_record_name_is_free(command)?;
+        }
         let known = self.records.find(namespace, kind, key);
         if let Some((version, _)) = known.filter(|(_, known)| request.is_some() && known.request == *request)
         {

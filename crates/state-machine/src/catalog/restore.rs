@@ -112,6 +112,10 @@ impl Catalog {
                 Some(_) => return Err(refused("its name was taken meanwhile".into())),
                 None => {}
             }
+            if Feature::Declarations.is_in(self.level()) {
+                // The rows of an older backup may share names with each other.
+                self.check_rows_in_other_spellings(entry, &|row| row.uid > range.uids_through)?;
+            }
         }
         let new_records = self.new_records(command)?;
         access.into_iter().for_each(|access| self.add_restored_access(access));

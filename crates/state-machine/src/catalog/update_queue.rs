@@ -70,6 +70,11 @@ impl Catalog {
                 after.updated_ms = now_ms;
             }
             after.annotations.clone_from(annotations);
+            // No caller may lift a denial by removing an annotation (ADR 0088).
+            after.was_entity |= Feature::Declarations.is_in(self.level())
+                && entry.declaration.is_none()
+                && entry.has_entity_mark()
+                && !after.has_entity_mark();
         }
         if is_same_for_shard && entry.confirmed_version == entry.version {
             after.confirmed_version = after.version;

@@ -20,10 +20,11 @@ mod rules;
 mod stored;
 mod traits;
 
+pub(crate) use name_form::without_subscriptions_segment;
 pub use name_form::{NameForm, NameMarks, is_plain, may_be_topic_string, stored_paths};
 pub(crate) use old_topic_records::OldTopicRecord;
 pub use origin::{Origin, is_of_older_gateway};
 pub(crate) use origin::{feed_name, is_binding_by_name};
-pub use rules::{log_topic_of_rule, may_be_topic_acl};
+pub use rules::{is_alias_record, log_topic_of_rule, may_be_topic_acl};
 pub use stored::{HASHED_SUBSCRIPTION_PREFIX, OWN_DEAD_LETTER_SUFFIX, TOPIC_TREE_NAME};
 pub use traits::{redrive_leaves_deferred, traits_of};

@@ -3,13 +3,15 @@
 //! The forms are in this crate because access rules must mean the same on every node, whichever gateways it
 //! runs.
 
+use phalanx_levels::Trait;
+
 use super::stored::{
-    KAFKA_GROUP_PREFIX, KAFKA_PARTITION_ANNOTATION, KAFKA_TRANSACTION_PREFIX, KEPT_NAME_BYTES_MIN,
-    PUBSUB_SNAPSHOT_PREFIX, SERVICE_BUS_ENTITY_ANNOTATION, SERVICE_BUS_SOURCE_ANNOTATION,
-    SERVICE_BUS_SUBSCRIPTIONS_SEGMENT, SNS_TOPIC_SUFFIX, SQS_FIFO_SUFFIX, TOPIC_STRING_PREFIX,
-    TOPIC_TREE_NAME,
+    KAFKA_GROUP_PREFIX, KAFKA_PARTITION_ANNOTATION, KAFKA_TOPIC_RECORD_KIND, KAFKA_TRANSACTION_PREFIX,
+    KEPT_NAME_BYTES_MIN, PUBSUB_SNAPSHOT_PREFIX, SERVICE_BUS_ENTITY_ANNOTATION,
+    SERVICE_BUS_SOURCE_ANNOTATION, SERVICE_BUS_SUBSCRIPTIONS_SEGMENT, SNS_TOPIC_SUFFIX, SQS_FIFO_SUFFIX,
+    TOPIC_STRING_PREFIX, TOPIC_TREE_NAME,
 };
-use crate::catalog::QueueEntry;
+use crate::catalog::{Catalog, QueueEntry};
 use crate::command::QueueKind;
 
 /// How a stored name is made from the name that clients use.
@@ -38,7 +40,9 @@ pub struct NameMarks {
     pub kind: QueueKind,
     /// Whether the Kafka gateway created the row.
     pub is_partition: bool,
-    /// Whether the Service Bus gateway created the row.
+    /// Whether Kafka's clients may reach the row by the name of a topic. It is fixed at creation.
+    pub may_be_partition: bool,
+    /// Whether the Service Bus gateway created the row. From feature level 11 on, no caller can remove this.
     pub is_entity: bool,
 }
 
@@ -153,24 +157,54 @@ pub fn may_be_topic_string(topic: &str) -> bool {
 /// or `events/billing`.
 #[must_use]
 pub fn stored_paths(path: &str) -> [String; 2] {
+    let plain = without_subscriptions_segment(path);
+    let lower = plain.to_lowercase();
+    [plain, lower]
+}
+
+/// `Events/Billing` for `Events/Subscriptions/Billing`.
+pub(crate) fn without_subscriptions_segment(path: &str) -> String {
     let mut plain = path.to_owned();
     if let Some(start) = path.to_ascii_lowercase().rfind(SERVICE_BUS_SUBSCRIPTIONS_SEGMENT) {
         plain.replace_range(start..start + SERVICE_BUS_SUBSCRIPTIONS_SEGMENT.len(), "/");
     }
-    let lower = plain.to_lowercase();
-    [plain, lower]
+    plain
 }
 
 impl QueueEntry {
     /// What the row says about its other names.
     #[must_use]
     pub fn name_marks(&self) -> NameMarks {
+        let kind = self.kind();
+        let Some(declaration) = &self.declaration else {
+            let is_partition = self.annotations.contains_key(KAFKA_PARTITION_ANNOTATION);
+            let is_entity = self.was_entity || self.has_entity_mark();
+            return NameMarks { kind, is_partition, may_be_partition: true, is_entity };
+        };
+        // Only partitions declare this trait.
+        let is_partition = declaration.traits().has(Trait::LimitsOnlyBytes);
+        let may_be_partition = is_partition || self.stands_in_for_partition;
         NameMarks {
-            kind: self.kind(),
-            is_partition: self.annotations.contains_key(KAFKA_PARTITION_ANNOTATION),
-            is_entity: [SERVICE_BUS_ENTITY_ANNOTATION, SERVICE_BUS_SOURCE_ANNOTATION]
-                .iter()
-                .any(|key| self.annotations.contains_key(*key)),
+            kind,
+            is_partition,
+            may_be_partition,
+            is_entity: declaration.traits().has(Trait::IgnoresCase),
         }
+    }
+
+    /// Whether the Service Bus gateway has created or updated the row, as far as its annotations tell.
+    pub(crate) fn has_entity_mark(&self) -> bool {
+        let marks = [SERVICE_BUS_ENTITY_ANNOTATION, SERVICE_BUS_SOURCE_ANNOTATION];
+        marks.iter().any(|key| self.annotations.contains_key(*key))
+    }
+}
+
+impl Catalog {
+    /// Whether a new row that is no partition has the name of one whose Kafka topic exists. The gateway finds
+    /// partitions by name, so it would serve this row in place of a deleted one.
+    pub(crate) fn would_stand_in_for_partition(&self, new: &QueueEntry) -> bool {
+        let topic = NameForm::Partition.client_name(&new.name).filter(|_| new.kind() == QueueKind::Topic);
+        topic.is_some_and(|topic| self.record(&new.namespace, KAFKA_TOPIC_RECORD_KIND, topic).is_some())
+            && !new.name_marks().may_be_partition
     }
 }

@@ -1,8 +1,9 @@
-//! Recognises access rules that are written in the terms of one protocol.
+//! Recognises access rules that are written in the terms of one protocol, and the aliases that they may name.
 
 use super::NameForm;
 use super::stored::{KAFKA_TOPIC_PREFIX, MQ_ALIAS_RECORD_KIND, MQ_TOPIC_RECORD_KIND};
 use crate::catalog::Catalog;
+use crate::catalog::records::RecordSelection;
 use crate::command::{AccessRule, QueueKind};
 
 /// The name or prefix in a rule that is only about the topics which Kafka's clients see.
@@ -30,8 +31,28 @@ pub fn may_be_topic_acl(rules: &[AccessRule], rule: &AccessRule) -> bool {
     })
 }
 
+/// Whether the records of this kind are aliases of IBM MQ, under their names.
+#[must_use]
+pub fn is_alias_record(kind: &str) -> bool {
+    kind == MQ_ALIAS_RECORD_KIND
+}
+
 impl Catalog {
-    /// What rules call the target of an alias or topic object of IBM MQ. A queue of that name hides it.
+    /// Whether an alias of IBM MQ has this name.
+    pub(crate) fn is_alias(&self, namespace: &str, name: &str) -> bool {
+        self.record(namespace, MQ_ALIAS_RECORD_KIND, name).is_some()
+    }
+
+    /// The alias that has this name in some case. IBM MQ allows only ASCII in names. The search is bounded by
+    /// the number of aliases in the namespace.
+    pub(crate) fn alias_in_any_case(&self, namespace: &str, name: &str) -> Option<String> {
+        let kind = MQ_ALIAS_RECORD_KIND.to_owned();
+        let aliases = RecordSelection { namespace: namespace.to_owned(), kind, prefix: String::new() };
+        let mut names = self.list_records(&aliases, None).map(|(_, row)| &row.key);
+        names.find(|alias| alias.eq_ignore_ascii_case(name)).cloned()
+    }
+
+    /// What rules call the target of an alias or topic object of IBM MQ. An older queue of that name hides it.
     #[must_use]
     pub fn alias_target(&self, namespace: &str, name: &str) -> Option<String> {
         if self.lookup(namespace, name).is_some() {

@@ -27,6 +27,7 @@ mod members;
 mod memory;
 mod model;
 mod moves;
+mod name_owners;
 mod owners;
 mod page_indexes;
 mod parts;

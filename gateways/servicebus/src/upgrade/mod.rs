@@ -1,9 +1,12 @@
-//! What feature level 10 means for the entities that exist (ADR 0087).
+//! What a higher feature level means for the entities that exist (ADR 0087).
+
+mod shared_paths;
 
 use phalanx_client::{Client, Error};
 use phalanx_gateway::upgrade::{LevelStep, UpgradeNote};
 use phalanx_levels::Feature;
 
+use self::shared_paths::SharedPaths;
 use crate::entity::{EngineSettings, Entity};
 use crate::rules;
 
@@ -14,9 +17,16 @@ pub(crate) async fn preview_upgrade(client: Client, step: LevelStep) -> Result<V
     if !Feature::NamedTargets.is_in(step.to) {
         return Ok(notes);
     }
+    let mut paths = SharedPaths::default();
+    let mut add = |object: Option<Entity>| {
+        if let Some(object) = &object {
+            paths.add(object);
+        }
+        notes.extend(notes_of(object, step));
+    };
     let admin = client.admin();
     for queue in admin.extended().list_queues().await? {
-        notes.extend(notes_of(Entity::of_queue(queue).ok(), step));
+        add(Entity::of_queue(queue).ok());
     }
     for topic in admin.extended().list_topics().await? {
         let subscriptions = match admin.extended().list_subscriptions(&topic.name).await {
@@ -24,10 +34,11 @@ pub(crate) async fn preview_upgrade(client: Client, step: LevelStep) -> Result<V
             listed => listed?,
         };
         for subscription in subscriptions {
-            notes.extend(notes_of(Entity::of_subscription(subscription, &topic.name).ok(), step));
+            add(Entity::of_subscription(subscription, &topic.name).ok());
         }
-        notes.extend(notes_of(Entity::of_topic(topic).ok(), step));
+        add(Entity::of_topic(topic).ok());
     }
+    notes.extend(paths.notes());
     Ok(notes)
 }
 

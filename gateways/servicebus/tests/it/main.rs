@@ -7,6 +7,7 @@ mod differences;
 mod expiry;
 mod forwarding;
 mod management;
+mod names;
 mod objects;
 mod receiving;
 mod renewal;

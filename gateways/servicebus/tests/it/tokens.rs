@@ -229,8 +229,13 @@ async fn the_key_of_an_entity_has_its_rights_on_that_entity_until_it_is_removed(
          <KeyName>send</KeyName><PrimaryKey>{ENTITY_KEY}</PrimaryKey></AuthorizationRule>\
          </AuthorizationRules>"
     );
+    // An older pair: `jobs` becomes an entity only after `Jobs` is there.
+    let admin = fixture.native.admin();
+    admin.delete_queue("jobs").await.unwrap();
+    for name in ["Jobs", "jobs"] {
+        admin.create_queue(name, QueueSettings::default()).await.unwrap();
+    }
     put_queue(&fixture, "jobs", "if-match: *", &rules).await;
-    fixture.native.admin().create_queue("Jobs", QueueSettings::default()).await.unwrap();
     let token = signed("send", ENTITY_KEY, "localhost", 3600);
     assert_eq!(put(&mut client, "Jobs", &token).await, 401);
     assert_eq!(put(&mut client, "jobs2", &token).await, 401);

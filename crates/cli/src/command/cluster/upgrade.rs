@@ -188,7 +188,7 @@ impl UpgradeJson {
     }
 
     async fn add_objects(&mut self, client: &Client, step: LevelStep) {
-        if step.reaches(Feature::ObjectRules) {
+        if step.reaches(Feature::ObjectRules) || step.reaches(Feature::Declarations) {
             self.add_rules(client).await;
         }
         let namespaces = client.admin().list_namespaces().await.unwrap_or_else(|error| {

@@ -65,7 +65,8 @@ impl AccessControl {
                 table.add_namesake(&entry.namespace, &entry.name);
             }
             table.objects = Arc::clone(&before.objects);
-            table.has_object_rules = has_object_rules(machine);
+            table.has_object_rules = has(machine, Feature::ObjectRules);
+            table.denies_all_spellings = table.has_object_rules && !has(machine, Feature::Declarations);
             table.source_digest = Some(source_digest(machine));
             (table_digest(machine), changed_rows, Some((rules_digest(machine), table)))
         });
@@ -101,9 +102,10 @@ pub fn table_digest(machine: &Machine) -> u64 {
 
 fn source_digest(machine: &Machine) -> u64 {
     let namesakes = machine.catalog_state().map_or(0, Catalog::namesakes_digest);
-    rules_digest(machine) ^ namesakes ^ u64::from(has_object_rules(machine))
+    let features = [Feature::ObjectRules, Feature::Declarations].map(|one| u64::from(has(machine, one)));
+    rules_digest(machine) ^ namesakes ^ features.iter().sum::<u64>()
 }
 
-fn has_object_rules(machine: &Machine) -> bool {
-    machine.catalog_state().is_some_and(|catalog| Feature::ObjectRules.is_in(catalog.level()))
+fn has(machine: &Machine, feature: Feature) -> bool {
+    machine.catalog_state().is_some_and(|catalog| feature.is_in(catalog.level()))
 }

@@ -70,6 +70,7 @@ fn table(rules: &[AccessRule], objects: &[ModelObject]) -> AccessTable {
         let marks = NameMarks {
             kind,
             is_partition: stored.ends_with("~0"),
+            may_be_partition: !stored.starts_with("declared"),
             is_entity: called.contains(char::is_uppercase),
         };
         table.objects.write().insert(&IndexedRow { uid, namespace: "n".into(), name: stored.into(), marks });
@@ -177,7 +178,7 @@ fn a_name_reaches_its_objects_only_when_all_nodes_know_them() {
         ("~kafka.topic.*", "plain", false, false),
         ("~kafka*", "t~3", false, false),
         ("T*", "t~3", false, false),
-        ("Plain", "plain", false, true),
+        ("Plain", "plain", false, false),
         ("a*", "/amqp.client:name.0123", false, true),
     ] {
         for is_upgraded in [false, true] {
@@ -320,7 +321,7 @@ fn a_node_waits_for_a_new_row_only_if_a_rule_may_call_it_by_another_name() {
         let ops = Access { name: OPS.into(), rules: vec![rule(true, ALL, ruled)], ..Access::default() };
         let mut table = AccessTable::new([ops].iter(), &BTreeSet::from([OPS.to_owned()]));
         table.has_object_rules = true;
-        let marks = NameMarks { kind, is_partition: false, is_entity: false };
+        let marks = NameMarks { kind, is_partition: false, may_be_partition: true, is_entity: false };
         let row = IndexedRow { uid: 1, namespace: "n".into(), name: stored.into(), marks };
         assert_eq!(table.needs_row(&row), expected, "{ruled} {stored}");
         assert!(!expected || table.depends_on(&[row]), "{ruled} {stored}");
@@ -381,5 +382,76 @@ fn warnings_name_aliases_subscriptions_of_jms_and_what_an_upgrade_changes() {
         let warnings = access.warnings(ANN, &aliases);
         assert!(warnings.len() == 1 && warnings[0].text.contains(part), "{denied}: {warnings:?}");
         assert_eq!(warnings[0].awaits_upgrade, awaits_upgrade, "{denied}");
+    }
+}
+
+const SPELLED: [ModelObject; 13] = [
+    ("Audit", "", Queue),
+    ("audit", "", Queue),
+    ("audit/$deadletterqueue", "Audit/$DeadLetterQueue", Queue),
+    ("bonus", "Bonus", Queue),
+    ("bonus/$deadletterqueue", "", Queue),
+    ("events", "Events", Topic),
+    ("events/native", "", Subscription),
+    ("events/queue", "", Queue),
+    ("news", "", Topic),
+    ("news/native", "", Subscription),
+    ("news/entity", "News/Subscriptions/Entity", Subscription),
+    ("declared~0", "", Topic),
+    ("declared~0/all", "", Subscription),
+];
+
+#[test]
+fn a_denial_reads_a_name_in_another_form_only_for_an_object_that_may_have_that_form() {
+    for (denied, stored, expected) in [
+        ("Audit", "Audit", true),
+        ("Audit", "audit", false),
+        ("Aud*", "audit", false),
+        ("Audit", "audit~1of2", false),
+        ("Audit", "audit/$deadletterqueue", false),
+        ("BONUS", "bonus", true),
+        ("Bonus", "bonus/$deadletterqueue", true),
+        ("Missing", "missing", true),
+        ("Missing", "missing/$deadletterqueue", true),
+        ("Events/*", "events/native", true),
+        ("Events/*", "events/queue", false),
+        ("events/Subscriptions/queue", "events/queue", false),
+        ("News/*", "news/native", false),
+        ("news/Subscriptions/native", "news/native", true),
+        ("News/*", "news/entity", true),
+        ("News/*", "news/missing", true),
+        ("declared", "declared~0", false),
+        ("declared", "declared~0/all", false),
+        ("~kafka.topic.*", "declared~0", false),
+        ("declared", "declared~1", true),
+    ] {
+        let mut table = table(&[rule(false, ALL, "*"), rule(true, ALL, denied)], &SPELLED);
+        assert_ne!(table.allows(ANN, Action::Receive, &on(stored)), expected, "{denied} {stored}");
+        table.denies_all_spellings = true;
+        assert!(
+            stored.starts_with("declared") || !table.allows(ANN, Action::Receive, &on(stored)),
+            "{stored}"
+        );
+    }
+}
+
+#[test]
+fn the_preview_names_a_denial_only_if_the_upgrade_changes_what_it_covers() {
+    let access = AccessControl::off(Arc::new(ThreadExecutor::start().unwrap()));
+    // The cases are the levels before object rules, with them, and with declarations.
+    for (denied, expected) in [
+        ("Audit", ["", "stops denying `audit`", ""]),
+        ("Aud*", ["", "stops denying `audit`", ""]),
+        ("Bonus", ["also covers `bonus`", "", ""]),
+    ] {
+        for (step, part) in expected.into_iter().enumerate() {
+            let mut table = table(&[rule(true, ALL, denied)], &SPELLED);
+            (table.has_object_rules, table.denies_all_spellings) = (step > 0, step == 1);
+            *access.table.write() = Arc::new(table);
+            let mut warnings = access.warnings(ANN, &|_, _| None);
+            warnings.retain(|warning| warning.awaits_upgrade || step != 1);
+            assert_eq!(warnings.len(), usize::from(!part.is_empty()), "{denied} {step}: {warnings:?}");
+            assert!(warnings.iter().all(|warning| warning.text.contains(part)), "{warnings:?}");
+        }
     }
 }

@@ -1,8 +1,9 @@
 //! Matches rules to objects, by their stored names and by the names that clients use (ADR 0088).
 //!
 //! A deny rule covers every object that a client can reach by its name, and creating an object never lifts it
-//! from an existing one. An allow rule also requires the row's marks to fit the name's form, and an exact
-//! allow rule covers a single object.
+//! from an existing one. It depends only on the marks that no caller can remove, and covers a name without a
+//! row in all its forms. An allow rule requires the row's marks to fit the name's form, and an exact allow
+//! rule covers a single object.
 //!
 //! A *namesake* is an object whose name only looks like that of a part, a dead-letter queue or a gateway's
 //! object.
@@ -202,7 +203,9 @@ impl AccessTable {
         let marks = objects.marks(name.namespace, name.owner);
         if rule.deny {
             // A queue named `topic:a` must not lift the denial of the topic string `a`.
-            return marks.zip(form.kind()).is_none_or(|(marks, kind)| marks.kind == kind);
+            return marks.zip(form.kind()).is_none_or(|(marks, kind)| {
+                marks.kind == kind && (form != NameForm::Partition || marks.may_be_partition)
+            });
         }
         let is_free = |claiming| !objects.is_taken(name.namespace, &rule.queue, claiming);
         // Groups are often named like their topic, on which Kafka's clients have no use for `receive`.
@@ -219,8 +222,11 @@ impl AccessTable {
     fn applies_by_path(&self, rule: &AccessRule, name: &RuledName<'_>) -> bool {
         let [as_written, in_lower_case] = name.is_at_path(rule);
         let is_named = as_written || in_lower_case;
-        if rule.deny || !is_named {
-            return is_named;
+        if !is_named {
+            return false;
+        }
+        if rule.deny {
+            return self.denies_all_spellings || self.may_have_path(name, as_written);
         }
         let objects = self.objects.read();
         let marks = objects.marks(name.namespace, name.stored);
@@ -230,6 +236,37 @@ impl AccessTable {
         let is_taken = objects.marks(name.namespace, &rule.queue).is_some()
             || objects.renamed(name.namespace, &rule.queue).next().is_some();
         is_object && (rule.is_prefix || !is_taken)
+    }
+
+    /// Whether a rule that names this row by a path will stop matching it when the feature level rises.
+    pub(super) fn ends_with_upgrade(
+        &self,
+        entry: &EntryRules,
+        rule: &AccessRule,
+        name: &RuledName<'_>,
+    ) -> bool {
+        let [as_written, _] = name.is_at_path(rule);
+        self.denies_all_spellings
+            && rule.deny
+            && !name.is_stored_as(&rule.queue, rule.is_prefix)
+            && !self.applies_by_form(entry, rule, name)
+            && self.applies_to(entry, rule, name)
+            && !self.may_have_path(name, as_written)
+    }
+
+    /// Whether a path means this object: an entity, what belongs to one, or a name that one may still get.
+    /// With `is_as_written` only the path's segment for subscriptions differs, which all of them have.
+    fn may_have_path(&self, name: &RuledName<'_>, is_as_written: bool) -> bool {
+        let objects = self.objects.read();
+        let row = |stored| Some((stored, objects.marks(name.namespace, stored)?));
+        let source = name.whole.strip_suffix(OWN_DEAD_LETTER_SUFFIX);
+        let Some((stored, marks)) = source.and_then(row).or_else(|| row(name.whole)) else { return true };
+        let is_in_entity = || {
+            let topic = stored.rsplit_once('/').and_then(|(topic, _)| row(topic));
+            topic.is_some_and(|(_, topic)| topic.is_entity)
+        };
+        let has_topic = matches!(marks.kind, QueueKind::Subscription | QueueKind::Binding);
+        marks.is_entity || has_topic && (is_as_written || is_in_entity())
     }
 }
 

@@ -198,7 +198,7 @@ mod tests {
             digests.total ^= 1_u64 << uid;
             *digests.buckets.entry(uid / 2).or_default() ^= 1_u64 << uid;
         }
-        let marks = NameMarks { kind: QueueKind::Subscription, is_partition: false, is_entity: false };
+        let marks = QueueEntry { kind: QueueKind::Subscription.into(), ..QueueEntry::default() }.name_marks();
         let reads = Cell::new(0);
         index.follow(&digests, |bucket| {
             reads.set(reads.get() + 1);

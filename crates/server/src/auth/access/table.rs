@@ -47,6 +47,9 @@ pub struct AccessTable {
     /// Whether the cluster's feature level lets rules match the names that clients use, and lets denials
     /// apply to administrators.
     pub(super) has_object_rules: bool,
+    /// Whether a denial ignores case for all objects. It does at the one feature level that has object rules,
+    /// but at which a caller could still remove the mark of an entity.
+    pub(super) denies_all_spellings: bool,
     /// The digest of everything that the table was built from, except `objects`. `None` before the catalog is
     /// read.
     pub(super) source_digest: Option<u64>,

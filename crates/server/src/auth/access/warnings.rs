@@ -61,6 +61,7 @@ impl AccessControl {
                     later.extend(table.about_upgrade(entry, rule, namespace));
                     later.extend(table.about_upgrade_without_row(entry, rule, namespace));
                 }
+                later.extend(table.about_ending_denial(entry, rule, namespace));
                 now.extend(table.about_log_readers(entry, rule, namespace));
                 now.extend(table.about_groups(entry, rule, namespace));
                 if !rule.is_prefix {
@@ -126,6 +127,17 @@ impl AccessTable {
         Some(format!("it also covers {} in {namespace}; until then, write that name", describe(stored)))
     }
 
+    /// Warns about an object that is denied only as long as denials ignore the case of all names.
+    fn about_ending_denial(&self, entry: &EntryRules, rule: &AccessRule, namespace: &str) -> Option<String> {
+        let rows = self.denies_all_spellings.then(|| self.rows_called(rule, namespace))?;
+        let ends =
+            |stored: &&String| self.ends_with_upgrade(entry, rule, &self.ruled_name(namespace, stored));
+        let stored = describe(rows.iter().find(ends)?);
+        Some(format!(
+            "it stops denying {stored} in {namespace}, whose case counts: to go on, write that name"
+        ))
+    }
+
     /// Warns about consumer groups, transactional ids and topic strings. They have no rows, so only an allow
     /// rule shows that they are in use.
     fn about_upgrade_without_row(
@@ -182,9 +194,13 @@ impl AccessTable {
     }
 
     fn about_namesakes(&self, entry: &EntryRules, rule: &AccessRule, namespace: &str) -> Option<String> {
-        let rows = self.rows_called(rule, namespace);
+        let mut rows = self.rows_called(rule, namespace);
         let is_stored = self.objects.read().marks(namespace, &rule.queue).is_some();
         if rule.deny {
+            // A rule for the queue `Audit` does not appear to mean the unrelated queue `audit`.
+            let [_, in_lower_case] = stored_paths(&rule.queue);
+            let applies = |stored: &str| self.applies_to(entry, rule, &self.ruled_name(namespace, stored));
+            rows.retain(|stored| !is_stored || *stored != in_lower_case || applies(stored));
             let is_open =
                 |stored: &&String| rule.actions & !self.actions_like(entry, rule, namespace, stored) != 0;
             if self.has_object_rules

@@ -8,8 +8,8 @@ use phalanx_state_machine::rows::QueueRow;
 
 use super::check;
 
-pub const NAMES: [&str; 5] =
-    ["declared-books", "declared-create", "declared-entry", "declared-put", "declared-row"];
+pub const NAMES: [&str; 6] =
+    ["declared-books", "declared-create", "declared-entry", "declared-marks", "declared-put", "declared-row"];
 
 #[test]
 fn golden_declarations() {
@@ -18,6 +18,8 @@ fn golden_declarations() {
     check("declared-create", &CreateQueue { declaration, ..CreateQueue::default() });
     let native = Some(Declaration::default());
     check("declared-entry", &QueueEntry { declaration: native, ..QueueEntry::default() });
+    let marked = QueueEntry { was_entity: true, stands_in_for_partition: true, ..QueueEntry::default() };
+    check("declared-marks", &marked);
     check("declared-put", &PutQueue { declared_traits: Some(0), ..PutQueue::default() });
     check("declared-row", &QueueRow { declared_traits: Some(1), ..QueueRow::default() });
     check("declared-books", &QueueBooks { declared_traits: Some(2), ..QueueBooks::default() });

@@ -74,7 +74,7 @@ async fn an_entity_in_another_case_hides_no_new_topic_while_the_catalog_is_slow(
     let gateway = GatewayHandle::start::<Amqp10Gateway>(&native, Settings::default(), OpenDirectory);
     let mut publisher = RawClient::new(gateway.socket(Peer::default())).open("localhost").await;
     let link = publisher.attach(sender("topic://News")).await.unwrap();
-    admin.create_topic("News", TopicSettings::default()).await.unwrap();
+    service_bus::create_beside_entity(&native, "News").await;
     admin
         .extended()
         .create_subscription("News", "all", Extended::default(), None, Annotations::new())

@@ -21,6 +21,25 @@ async fn with_objects(annotation: &str) -> Fixture {
     fixture
 }
 
+/// Creates a topic in another case than an entity's, which only an older release does while that has its mark.
+pub(super) async fn create_beside_entity(native: &phalanx_client::Client, name: &str) {
+    let admin = native.admin();
+    let entity = admin.extended().topic_info(&name.to_lowercase()).await.unwrap().topic();
+    let subscriptions = admin.extended().list_subscriptions(&entity.name).await.unwrap();
+    for is_marked in [false, true] {
+        let marks = |own: &Annotations| Some(if is_marked { own.clone() } else { Annotations::new() });
+        let admin = admin.extended();
+        admin.update_topic(&entity.name, entity.settings(), marks(&entity.annotations), None).await.unwrap();
+        for one in &subscriptions {
+            admin
+                .update_subscription(&entity.name, &one.name, one.settings(), marks(&one.annotations), None)
+                .await
+                .unwrap();
+        }
+        admin.create_topic(name, "", Extended::default(), Annotations::new()).await.unwrap();
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_durable_subscriber_reads_the_subscription_of_its_name_and_leaves_it_there() {
     let fixture = with_objects("servicebus.entity").await;
@@ -188,11 +207,19 @@ async fn a_topic_with_the_exact_name_takes_nothing_from_the_subscribers_of_an_en
     for attach in [durable("earlier", "Events"), durable("Billing", "Events"), subscriber("#")] {
         links.push(client.attach(attach).await.unwrap());
     }
-    let admin = fixture.native.admin();
-    admin.extended().create_topic("Events", "", Extended::default(), Annotations::new()).await.unwrap();
+    create_beside_entity(&fixture.native, "Events").await;
     links.push(client.attach(subscriber("Events")).await.unwrap());
     send(client, "topic://Events", "m").await;
     for link in links {
         assert_eq!(take(client, link).await, "m", "link {link}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_link_creates_a_queue_at_the_path_of_a_missing_subscription() {
+    let fixture = with_objects("servicebus.entity").await;
+    let client = &mut fixture.connect().await;
+    for path in ["Events/Subscriptions/Audit", "events/subscriptions/audit", "Events/Audit"] {
+        assert_eq!(refusal(client, receiver(path)).await, "amqp:not-found", "{path}");
     }
 }
