@@ -11,7 +11,9 @@ use crate::api::{
     acls, cluster, config_resources, configs, consumers, declined, features, fetch, group_admin, groups,
     metadata, offsets, positions, produce, quorum, reassignments, topics, transaction_admin, transactions,
 };
-use crate::codec::messages::{ApiVersion, ApiVersionsRequest, ApiVersionsResponse, ProduceRequest};
+use crate::codec::messages::{
+    AddOffsetsToTxnRequest, ApiVersion, ApiVersionsRequest, ApiVersionsResponse, ProduceRequest,
+};
 use crate::codec::{ApiKey, ErrorCode, RequestHeader, Wire, encode_response};
 use crate::gateway::GatewayState;
 use crate::share::api as share;
@@ -133,15 +135,27 @@ pub(super) async fn answer(
         ApiKey::DescribeDelegationToken => reply!(declined::describe_tokens()),
         ApiKey::UnregisterBroker | ApiKey::UnregisterController => reply!(declined::unregister()),
         ApiKey::AddRaftVoter | ApiKey::RemoveRaftVoter => reply!(declined::change_voters()),
-        ApiKey::InitProducerId => call!(transactions::init_producer_id, version),
+        ApiKey::InitProducerId => {
+            session.announced_offsets = None;
+            call!(transactions::init_producer_id, version)
+        }
         ApiKey::AddPartitionsToTxn => call!(transactions::add_partitions, version),
-        ApiKey::AddOffsetsToTxn => call!(transactions::add_offsets, version),
+        ApiKey::AddOffsetsToTxn => {
+            let request: AddOffsetsToTxnRequest = header.body(body)?;
+            let transactional_id = request.transactional_id.clone();
+            let response = Box::pin(transactions::add_offsets(session, version, request)).await;
+            if response.error_code == ErrorCode::None {
+                session.expect_offsets(transactional_id);
+            }
+            reply!(response)
+        }
         ApiKey::TxnOffsetCommit => call!(transactions::commit_offsets, version),
         ApiKey::WriteTxnMarkers => call!(transaction_admin::abort),
         ApiKey::DescribeProducers => call!(transaction_admin::describe_producers),
         ApiKey::DescribeTransactions => call!(transaction_admin::describe),
         ApiKey::ListTransactions => call!(transaction_admin::list),
         ApiKey::EndTxn => {
+            session.announced_offsets = None;
             let response = Box::pin(transactions::end(session, version, header.body(body)?)).await;
             let response = response.ok_or(CloseReason::Rule("the producer has a newer connection"))?;
             respond(&gateway, header, &response)

@@ -12,6 +12,7 @@ mod login;
 mod output;
 mod permissions;
 mod session;
+mod stalled_offsets;
 
 use std::io;
 use std::pin::pin;
@@ -123,7 +124,11 @@ async fn next_response<'a>(
     in_flight: &'a Semaphore,
 ) -> Result<(PendingResponse, SemaphorePermit<'a>), CloseReason> {
     let reading = read_frame(input, &session.gateway, login.is_needed());
-    let (frame, memory) = until_login_ends(session.ended(), reading).await?;
+    let (frame, memory) = tokio::select! {
+        biased;
+        read = until_login_ends(session.ended(), reading) => read?,
+        () = session.until_offsets_stall() => return Err(CloseReason::Rule("announced offsets have not come")),
+    };
     let closed = |_| CloseReason::Rule("the connection is closed");
     if login.expects_bare_token() {
         let response = login.answer_bare_token(session, frame).await;

@@ -11,6 +11,7 @@ use phalanx_gateway::{Caller, LoginOrigin, Peer, Resource};
 use phalanx_levels::Feature;
 
 use super::listing::Listing;
+use super::stalled_offsets::AnnouncedOffsets;
 use crate::acl::{GROUP_PREFIX, TRANSACTION_PREFIX};
 use crate::api::enlist::EnlistmentCache;
 use crate::api::throttled_reads::ThrottledReads;
@@ -44,6 +45,8 @@ pub(crate) struct Session {
     /// The count of departed brokers when the client was last made to refresh its metadata. `None` for
     /// clients that notice a departure on their own.
     pub(super) known_departures: Option<u64>,
+    /// Set from a librdkafka producer's `AddOffsetsToTxn` until its transaction ends.
+    pub(super) announced_offsets: Option<AnnouncedOffsets>,
     /// `None` if the session has no connection.
     pub(crate) listing: Option<Listing>,
 }
@@ -65,6 +68,7 @@ impl Session {
             throttled_reads: ThrottledReads::new(),
             knows_unknown_offset: false,
             known_departures: None,
+            announced_offsets: None,
             listing: None,
         }
     }

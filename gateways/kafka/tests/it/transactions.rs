@@ -339,3 +339,28 @@ async fn a_fenced_producer_is_told_so_even_if_its_batch_is_invalid() {
     assert_eq!(fenced.produce_in(12, 0, &large).await, Err(ErrorCode::InvalidProducerEpoch));
     assert_eq!(current.produce_in(12, 0, &large).await, Err(ErrorCode::MessageTooLarge));
 }
+
+#[tokio::test(start_paused = true)]
+async fn librdkafka_is_made_to_reconnect_if_the_offsets_that_it_has_announced_do_not_come() {
+    for (software, sends_offsets, is_closed) in
+        [("librdkafka", false, true), ("librdkafka", true, false), ("apache-kafka-java", false, false)]
+    {
+        let (fixture, mut client) = Fixture::start(&[]).await;
+        client.call(ApiVersionsRequest { client_software_name: software.into(), ..Default::default() }).await;
+        let mut producer = TestProducer::init(client).await;
+        let (producer_id, epoch) = (producer.producer_id, producer.epoch);
+        let mut other =
+            TestProducer { client: fixture.gateway.connect(), producer_id, epoch, sequences: [0; 2] };
+        let (transactional_id, group_id) = ("x".to_owned(), "g".to_owned());
+        let request =
+            AddOffsetsToTxnRequest { transactional_id, producer_id, producer_epoch: epoch, group_id };
+        assert_eq!(producer.client.call(request).await.error_code, ErrorCode::None);
+        producer.add(&[0]).await;
+        if sends_offsets {
+            other.stage("a", 1).await;
+        }
+        let frame = tokio::time::timeout(TIMEOUT / 2, producer.client.frame()).await;
+        assert_eq!(frame.ok(), is_closed.then_some(None), "{software}");
+        assert_eq!(other.end(true).await, ErrorCode::None);
+    }
+}

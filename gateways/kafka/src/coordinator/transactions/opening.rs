@@ -125,6 +125,10 @@ impl Coordinator {
         Ok(())
     }
 
+    pub(crate) fn has_pending_offsets(&self, transactional_id: &str) -> bool {
+        self.read(transactional_id, |current| Ok(!current.row.offsets.is_empty())).unwrap_or(false)
+    }
+
     /// Removes deleted offsets from unfinished transactions, whose commits would otherwise restore them.
     pub(in crate::coordinator) fn delete_pending_offsets(
         &self,
