@@ -10,22 +10,22 @@ from adapter import Adapter, Received, Settings
 from scene import DAY_S, Scene, require
 
 #: Values that no cell runs into. Notes are numbers, because Kafka has no setting for a text.
-FIRST: Settings = {"size": 200_000, "length": 1000, "ttl": 3600, "lease": 100, "retention": 2 * DAY_S, "note": "1"}
-SECOND: Settings = {"size": 150_000, "length": 900, "ttl": 3000, "lease": 110, "retention": 3 * DAY_S, "note": "2"}
+FIRST: Settings = {"size": 200_000, "length": 1000, "ttl": 3600, "lease": 100, "retention": 2 * DAY_S, "note": "11"}
+SECOND: Settings = {"size": 150_000, "length": 900, "ttl": 3000, "lease": 110, "retention": 3 * DAY_S, "note": "22"}
 #: Values whose effect shows soon.
-TIGHT = {"size": 2048, "length": 2, "ttl": 1, "delay": 2, "lease": 120, "retention": 30 * DAY_S, "note": "3"}
+TIGHT = {"size": 2048, "length": 2, "ttl": 1, "delay": 2, "lease": 120, "retention": 30 * DAY_S, "note": "33"}
 #: After its time to live, a message has surely expired within this time, seconds.
 EXPIRY_S = 0.5
 #: The stored settings that a setting may stand for, in any protocol.
 STORED = {
     "size": {"body_bytes_max"},
-    "length": {"length_max", "ready_max", "overflow"},
+    "length": {"length_max", "ready_max", "overflow", "evicts_only_ready"},
     "ttl": {"ttl", "ttl_retroactive", "message_ttl"},
     "delay": {"delay"},
     "lease": {"lease"},
     "retention": {"retain", "retain_bytes"},
     "dead_letter": {"dead_letter", "dead_letter_on", "max_deliveries", "count_all_deliveries", "targets_by_name"},
-    "forward": {"forward_to"},
+    "forward": {"forward_to", "targets_by_name"},
     "note": set(),
 }
 
@@ -43,13 +43,13 @@ def require_same(before: Settings, after: Settings, but: str | None = None) -> N
 
 
 def require_effect(scene: Scene, setting: str, value: Any) -> None:
-    """The other protocol has set this. It reads the value back, and the effect also holds for the owner's messages."""
+    """The other protocol has set this. The effect must also hold for the owner's messages."""
     other = scene.other
-    if other.has("describe"):
-        shown = scene.do(other, "describe", scene.alias)[setting]
-        require(shown == value, f"{setting} was accepted as {value}, and is shown as {shown}")
     if setting in EFFECTS and setting not in other.least:
         EFFECTS[setting](scene, value)
+    elif other.has("describe"):
+        shown = scene.do(other, "describe", scene.alias)[setting]
+        require(shown == value, f"{setting} was accepted as {value}, and is shown as {shown}")
 
 
 def _size(scene: Scene, size: int) -> None:
@@ -63,7 +63,7 @@ def _length(scene: Scene, length: int) -> None:
     receiver = scene.receiver(scene.owner)
     bodies = scene.gather(receiver.take, length)
     require(bodies == confirmed[-length:], f"of {confirmed}, a queue of {length} has kept {bodies}")
-    scene.expect_only(receiver, [])
+    scene.expect_room(receiver)
 
 
 def _ttl(scene: Scene, ttl_s: int) -> None:

@@ -102,7 +102,10 @@ def name_stays(scene: Scene, spell: Callable[[str], str]) -> bool:
     for spelling in declared[:1]:
         if other.name_for(type(owner), name) == spelling:
             scene.retain_for(other)
-        receiver = scene.receiver(other, spelling)
+        # What has a name apart may be unable to follow the owner's object of that name, but must say so.
+        receiver = (scene.try_receiver if other.realm else scene.receiver)(other, spelling)
+        if receiver is None:
+            continue
         aliases = [spelling, stem] if other.ignores_case and spelling.lower() == stem else [spelling]
         scene.collect(receiver, [scene.send(other, alias) for alias in aliases])
     return bool(declared)
@@ -124,13 +127,12 @@ def stays_unharmed(scene: Scene) -> bool:
     effects.require_same(before, scene.state())
     scene.expect(receiver, [waiting])
     # A send may create an object of the other's own. A topic keeps nothing for receivers that come later.
-    opened: list[Receiver] = []
-    if other.kind == "topic" and scene.tries(other, "create", scene.name, {}):
-        opened.append(scene.receiver(other, scene.name))
+    has_own_topic = other.kind == "topic" and scene.tries(other, "create", scene.name, {})
+    subscriber = scene.receiver(other, scene.name) if has_own_topic else None
     stray = scene.offer(other, scene.name)
     arrived = scene.collect(receiver, [scene.send(owner)])
     if stray and stray not in arrived:
-        scene.collect(opened[0] if opened else scene.receiver(other, scene.name), [stray])
+        scene.collect(subscriber or scene.receiver(other, scene.name), [stray])
     return stray is not None
 
 
@@ -213,13 +215,13 @@ def receives(scene: Scene) -> bool:
     scene.create()
     scene.retain_for(other)
     subscriber = scene.receiver(owner) if owner.kind == "topic" else None
-    opened: list[Receiver] = []
-    if not scene.accepts(other, lambda: opened.append(scene.receiver(other))):
+    receiver = scene.try_receiver(other)
+    if receiver is None:
         scene.expect_only(subscriber or scene.receiver(owner), [])
         return False
     sent = [body for body in (scene.send(owner), scene.offer(other), scene.send(owner)) if body]
-    scene.expect(opened[0], sent)
-    opened[0].close()
+    scene.expect(receiver, sent)
+    receiver.close()
     scene.expect_only(subscriber or scene.receiver(owner), sent if subscriber else [])
     return True
 
@@ -300,7 +302,9 @@ def owner_limits(scene: Scene) -> bool:
     offered = [scene.offer(party) for party in (owner, other, other, owner)]
     confirmed = [body for body in offered if body]
     require(confirmed == (offered if owner.drops_oldest else offered[:2]), f"a queue of 2 has confirmed {offered}")
-    scene.expect_only(scene.receiver(owner), confirmed[-2:])
+    receiver = scene.receiver(owner)
+    scene.expect(receiver, confirmed[-2:])
+    scene.expect_room(receiver)
     return True
 
 

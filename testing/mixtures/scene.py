@@ -133,6 +133,10 @@ class Scene:
 
         return Receiver(take, plain.close)
 
+    def try_receiver(self, party: Adapter, name: str | None = None) -> Receiver | None:
+        opened: list[Receiver] = []
+        return opened[0] if self.accepts(party, lambda: opened.append(self.receiver(party, name))) else None
+
     def wait(self, what: str, condition: Callable[[], object]) -> None:
         deadline = time.monotonic() + self.patience_s
         while not condition():
@@ -173,6 +177,12 @@ class Scene:
         """As `expect`. A later message of the owner then shows that nothing else was waiting, without a pause."""
         self.expect(receiver, wanted)
         self.expect(receiver, [self.send(self.owner, name)])
+
+    def expect_room(self, receiver: Receiver) -> None:
+        """A queue that was full has no further message. It has room only once the acknowledgements are stored."""
+        last = self.body()
+        self.wait("the queue has room", lambda: self.tries(self.owner, "send", self.name, last))
+        self.expect(receiver, [last])
 
     def expect_working(self, party: Adapter, name: str) -> None:
         """The object is empty, and carries a message."""

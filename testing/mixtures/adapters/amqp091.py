@@ -33,22 +33,13 @@ def definition(settings: Settings) -> dict[str, Any]:
 
 class RabbitMq(Adapter):
     protocol = "RabbitMQ"
-    _connection: Any = None
     _channel: Any = None
-
-    @property
-    def connection(self) -> Any:
-        if self._connection is None:
-            options = f"heartbeat=0&socket_timeout={CALL_S}&stack_timeout={CALL_S}"
-            parameters = pika.URLParameters(f"amqp://{self.node.listeners['amqp']}/%2F?{options}")
-            self._connection = self.cleanup.enter_context(pika.BlockingConnection(parameters))
-        return self._connection
 
     @property
     def channel(self) -> Any:
         """A refusal closes a channel, so this may be a new one."""
         if self._channel is None or not self._channel.is_open:
-            self._channel = self.connection.channel()
+            self._channel = self._connect().channel()
             self._channel.confirm_delivery()
         return self._channel
 
@@ -67,6 +58,12 @@ class RabbitMq(Adapter):
     def fields(self, body: str) -> Fields:
         return {"message_id": f"id-{body[:40]}", "app_id": "shop", "count": 5, "table": {"weight": 3}}
 
+    def _connect(self) -> Any:
+        """Each channel has its own connection, because pika raises the refusal of one in the calls of the others."""
+        options = f"heartbeat=0&socket_timeout={CALL_S}&stack_timeout={CALL_S}"
+        parameters = pika.URLParameters(f"amqp://{self.node.listeners['amqp']}/%2F?{options}")
+        return self.cleanup.enter_context(pika.BlockingConnection(parameters))
+
     def _is_found(self, declare: Any, name: str) -> bool:
         try:
             declare(name, passive=True)
@@ -83,14 +80,14 @@ class RabbitMq(Adapter):
         self.channel.basic_publish(exchange, key, body, properties, mandatory=not exchange)
 
     def _receiver(self, queue: str, is_rejecting: bool = False) -> Receiver:
-        channel = self.connection.channel()
+        channel = self._connect().channel()
         arrived: list[tuple[Any, Any, bytes]] = []
         channel.basic_consume(queue, lambda _, *delivery: arrived.append(delivery))
 
         def take() -> list[Received]:
             deadline = time.monotonic() + POLL_S
             while not arrived and time.monotonic() < deadline:
-                self.connection.process_data_events(POLL_S)
+                channel.connection.process_data_events(POLL_S)
             taken = []
             while arrived:
                 method, properties, body = arrived.pop(0)

@@ -67,7 +67,9 @@ class Amqp10(Adapter):
         options["annotations"] = {symbol("x-opt-care"): fields.pop("annotation")}
         # A link that a refusal ends is not kept.
         sender = self._senders.pop(name, None) or self._sender(name)
-        delivery = sender.send(Message(body, **fields, **options), error_states=[])
+        # A data section, because RabbitMQ shows the encoding of any other body to clients of AMQP 0-9-1.
+        message = Message(body.encode(), inferred=True, content_type="text/plain", **fields, **options)
+        delivery = sender.send(message, error_states=[])
         outcome, condition = delivery.remote_state, delivery.remote.condition
         self._senders[name] = sender
         if outcome != Delivery.ACCEPTED:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from adapter import CALL_S, POLL_S, Fields, Received, Receiver, Settings, Topics, shared
+from adapter import CALL_S, POLL_S, Fields, Received, Receiver, Settings, Topics
 from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, NewPartitions, NewTopic
 from node import CommandFailed, Node
@@ -21,11 +21,6 @@ def config(node: Node) -> dict[str, Any]:
     return {"bootstrap.servers": node.listeners["kafka"], "log_level": 0}
 
 
-@shared
-def admin(node: Node) -> Any:
-    return AdminClient(config(node) | {"socket.timeout.ms": CALL_S * 1000, "allow.auto.create.topics": False})
-
-
 def configs(settings: Settings) -> dict[str, str]:
     found = {key: str(settings[setting] * unit) for setting, (key, unit) in CONFIGS.items() if setting in settings}
     return found | ({NOTE: settings["note"]} if "note" in settings else {})
@@ -36,9 +31,19 @@ class KafkaTopics(Topics):
     settings = (*CONFIGS, "note")
     suffix = "~0"
     has_parts = needs_retention = True
+    _admin: Any = None
     _producer: Any = None
     _partitions = 1
     _sent = 0
+
+    @property
+    def admin(self) -> Any:
+        """It is not shared, because the requests of one connection wait for each other."""
+        if self._admin is None:
+            options = {"socket.timeout.ms": CALL_S * 1000, "allow.auto.create.topics": False}
+            self._admin = AdminClient(config(self.node) | options)
+            self.cleanup.callback(setattr, self, "_admin", None)
+        return self._admin
 
     def reason(self, error: Exception) -> str | None:
         # Negative codes are the client's own.
@@ -65,7 +70,7 @@ class KafkaTopics(Topics):
         return found | {"note": entries[NOTE].value}
 
     def exists(self, name: str) -> bool:
-        return admin(self.node).list_topics(name, timeout=CALL_S).topics[name].error is None
+        return self.admin.list_topics(name, timeout=CALL_S).topics[name].error is None
 
     def delete(self, name: str) -> None:
         self._call("delete_topics", name)
@@ -107,7 +112,7 @@ class KafkaTopics(Topics):
         native.bind(self.node, name, queue)
 
     def _call(self, method: str, request: Any) -> Any:
-        (future,) = getattr(admin(self.node), method)([request]).values()
+        (future,) = getattr(self.admin, method)([request]).values()
         return future.result()
 
 

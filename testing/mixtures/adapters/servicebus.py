@@ -119,10 +119,7 @@ class ServiceBus(Adapter):
                 (link.dead_letter_message if is_rejecting else link.complete_message)(message)
                 count = (message.application_properties or {}).get(b"count")
                 fields = {"message_id": message.message_id, "subject": message.subject, "count": count}
-                body = message.body
-                # A body that was sent as an AMQP value is no list of sections.
-                text = body if isinstance(body, str) else (body if isinstance(body, bytes) else b"".join(body)).decode()
-                taken.append(Received(text, fields))
+                taken.append(Received(str(message), fields))
             return taken
 
         return Receiver(take, link.close)

@@ -26,7 +26,9 @@ ATTRIBUTES = {
 def clients(node: Node) -> dict[str, Any]:
     session = boto3.Session(aws_access_key_id="test", aws_secret_access_key="test", region_name=REGION)
     # A retry could double a message, which the judge would blame on the node.
-    config = Config(retries={"total_max_attempts": 1}, read_timeout=CALL_S, max_pool_connections=256, proxies={})
+    config = Config(retries={"total_max_attempts": 1}, read_timeout=CALL_S, proxies={})
+    # For the same reason no connection is reused: the node closes idle ones, perhaps just as a request goes out.
+    session.events.register("before-send", lambda request, **_: request.headers.update(Connection="close"))
     endpoint = f"http://{node.listeners['sqs']}"
     return {service: session.client(service, endpoint_url=endpoint, config=config) for service in ("sqs", "sns")}
 
