@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use phalanx_client::{Annotations, DeadLetterReason, Extended, Queue, QueueSettings};
+use phalanx_client::{Annotations, DeadLetterReason, Extended, Overflow, Queue, QueueSettings};
+use phalanx_gateway::has_relayed_dead_letters;
 use phalanx_gateway_amqp10_kit::names::ALIAS_KIND;
 use phalanx_gateway_amqp10_kit::stored_names::{MQ_PRIORITY_ANNOTATION, MQ_TYPE_ANNOTATION};
 use phalanx_gateway_amqp10_kit::topics::TREE;
@@ -17,6 +18,8 @@ use crate::{DELIVERIES_UNLIMITED, DESCRIPTION_ANNOTATION, Definitions};
 /// IBM's defaults.
 const DEPTH_DEFAULT: u64 = 5_000;
 const MESSAGE_BYTES_DEFAULT: u64 = 4 << 20;
+/// Programs of IBM MQ that use AMQP create their missing queues through this gateway.
+const GATEWAY_OF_LINKS: &str = "amqp10";
 /// The unit of `CAPEXPRY`.
 const EXPIRY_UNIT_MS: u64 = 100;
 
@@ -39,6 +42,22 @@ pub(super) fn backout_queues(definitions: &Definitions) -> BTreeSet<&str> {
     names.map(|name| definitions.find(Kind::Alias, name).map_or(name, |alias| alias.text("TARGET"))).collect()
 }
 
+/// The import makes a queue one of IBM MQ. That is for queues without an owner, such as those that an operator
+/// or a link has created beforehand.
+fn check_may_change(queue: &Extended<Queue>, wanted: &QueueSettings) -> Result<(), StepError> {
+    let gateway = queue.declaration().gateway.as_str();
+    if !["", GATEWAY_OF_LINKS, &declarations::queue().gateway].contains(&gateway) {
+        return Err(refuse(format!("the queue belongs to the gateway {gateway}")));
+    }
+    if has_relayed_dead_letters(&queue.settings) && wanted.dead_letter != queue.settings.dead_letter {
+        return Err(refuse("another protocol routes the queue's dead letters"));
+    }
+    if wanted.overflow != Overflow::Reject && wanted.length_max < queue.settings.length_max {
+        return Err(refuse("the queue's setting overflow would drop messages at a lower MAXDEPTH"));
+    }
+    Ok(())
+}
+
 impl Step<'_> {
     pub(super) async fn create_backout_queue(&mut self) -> Result<Change, StepError> {
         if self.existing_queue().await?.is_some() {
@@ -46,7 +65,7 @@ impl Step<'_> {
         }
         let change = self.decide(None)?;
         let wanted = self.with_attributes(QueueDefinition::default())?;
-        self.write_queue(wanted, None).await?;
+        self.write_queue(wanted, true, None).await?;
         Ok(change)
     }
 
@@ -58,7 +77,15 @@ impl Step<'_> {
         let is_same = existing.as_ref().map(|queue| QueueDefinition::of(queue) == wanted);
         let change = self.decide(is_same.filter(|_| !self.was_created(Kind::Local, self.name)))?;
         if change != Change::None && is_same != Some(true) {
-            self.write_queue(wanted, existing.map(|queue| queue.version)).await?;
+            if let Some(queue) = &existing {
+                check_may_change(queue, &wanted.settings)?;
+            }
+            // A queue that others have created follows the names of targets only once the script gives it one.
+            let is_by_name = existing.as_ref().is_none_or(|queue| {
+                (queue.annotations.contains_key(MQ_TYPE_ANNOTATION) && queue.declaration().is_recognised)
+                    || queue.settings.dead_letter != wanted.settings.dead_letter
+            });
+            self.write_queue(wanted, is_by_name, existing.map(|queue| queue.version)).await?;
         }
         Ok(change)
     }
@@ -71,14 +98,19 @@ impl Step<'_> {
         Ok(info.map(|info| info.queue()))
     }
 
-    async fn write_queue(&self, wanted: QueueDefinition, version: Option<u64>) -> Result<(), StepError> {
+    async fn write_queue(
+        &self,
+        wanted: QueueDefinition,
+        is_by_name: bool,
+        version: Option<u64>,
+    ) -> Result<(), StepError> {
         if self.is_dry_run {
             return Ok(());
         }
         let QueueDefinition { settings, mut annotations } = wanted;
         annotations.insert(MQ_TYPE_ANNOTATION.to_owned(), "QLOCAL".into());
         let mut by_name = settings.clone();
-        by_name.extra.targets_by_name = true;
+        by_name.extra.targets_by_name |= is_by_name;
         match self.put_queue(by_name, annotations.clone(), version).await {
             Err(error) if error.needs_feature_level() => {
                 self.put_queue(settings, annotations, version).await?
@@ -134,8 +166,9 @@ impl Step<'_> {
         if self.sets("CAPEXPRY") {
             settings.ttl = positive("CAPEXPRY").map(|units| Duration::from_millis(units * EXPIRY_UNIT_MS));
         }
-        if self.sets("SHARE") {
-            settings.exclusive = object.text("SHARE") == "NO";
+        let is_exclusive = object.text("SHARE") == "NO";
+        if self.sets("SHARE") && (is_exclusive || settings.exclusive) {
+            settings.exclusive = is_exclusive;
             // Each get by REST is a new consumer, which the one before it must not lock out.
             queue.settings.extra.shared_receives = settings.exclusive;
         }
@@ -161,17 +194,20 @@ impl Step<'_> {
         if !self.sets("BOQNAME") && !needs_target {
             return Ok(());
         }
-        settings.dead_letter = None;
-        settings.dead_letter_on.clear();
+        let former = settings.dead_letter.take();
+        let former_reasons = std::mem::take(&mut settings.dead_letter_on);
         let fallback = if has_threshold { self.definitions.dead_letter_queue.as_str() } else { "" };
         for (attribute, name) in [("BOQNAME", self.object.text("BOQNAME")), ("DEADQ", fallback)] {
             match self.local_queue(name).await? {
                 Some(target) if target != self.name => {
                     self.warn_if_alias(attribute, name, &target);
+                    // IBM MQ discards what has expired. An operator may have added reasons.
+                    let needed = [DeadLetterReason::Rejected, DeadLetterReason::MaxDeliveries];
+                    let has_needed =
+                        former_reasons.is_empty() || needed.iter().all(|one| former_reasons.contains(one));
+                    let is_kept = has_needed && former.as_ref() == Some(&target);
+                    settings.dead_letter_on = if is_kept { former_reasons } else { needed.into() };
                     settings.dead_letter = Some(target);
-                    // IBM MQ discards what has expired.
-                    settings.dead_letter_on =
-                        vec![DeadLetterReason::Rejected, DeadLetterReason::MaxDeliveries];
                     break;
                 }
                 _ if name.is_empty() => {}

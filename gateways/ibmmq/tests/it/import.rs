@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use phalanx_client::QueueSettings;
+use phalanx_client::{Declaration, Overflow, QueueSettings};
 use phalanx_gateway_ibmmq::Definitions;
 
 use crate::support::Fixture;
@@ -145,4 +145,32 @@ async fn the_names_of_queues_that_are_left_out_are_reserved() {
             .map(|one| format!("mq.reserved {} {}", one.key, String::from_utf8_lossy(&one.value)));
         assert_eq!(lines.collect::<Vec<_>>(), Vec::from_iter(expected.lines()));
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_queue_of_another_gateway_is_not_replaced_and_none_is_made_to_drop_messages() {
+    let fixture = Fixture::start().await;
+    let admin = fixture.native.admin();
+    let other = admin.declaring(Declaration::new("other", "queue", []));
+    other.create_queue("OTHER", QueueSettings::default()).await.unwrap();
+    let dropping = QueueSettings { overflow: Overflow::DropOldest, ..QueueSettings::default() };
+    admin.create_queue("DROPPING", dropping).await.unwrap();
+    for (script, why) in [
+        ("def ql(other) replace", "belongs to the gateway other"),
+        ("alter ql(other) maxdepth(5)", "belongs to the gateway other"),
+        ("def ql(dropping) replace", "would drop messages"),
+    ] {
+        let report = fixture.import(script.as_bytes(), false).await;
+        assert!(report.failed[0].message.contains(why), "{report:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_replace_keeps_the_further_reasons_of_an_unchanged_backout_queue() {
+    let fixture = Fixture::start().await;
+    fixture.import(b"def ql(back); def ql(w) boqname(back)", false).await;
+    let all_reasons = QueueSettings { dead_letter_on: Vec::new(), ..fixture.info("W").await.queue.settings };
+    fixture.native.admin().update_queue("W", all_reasons.clone(), None).await.unwrap();
+    fixture.import(b"def ql(w) boqname(back) maxdepth(9) replace", false).await;
+    assert_eq!(fixture.info("W").await.queue.settings, QueueSettings { length_max: Some(9), ..all_reasons });
 }
