@@ -5,6 +5,7 @@ file exists, consumes them in a group, and prints `confirmed N` and `received N 
 time a transactional worker copies a topic, and is killed, too. The Java client has its own suite, in ../java.
 """
 
+import itertools
 import subprocess
 import sys
 from contextlib import ExitStack
@@ -55,12 +56,12 @@ class Feeder:
         stack.callback(self.kcat.kill)
         self.producer, self.count = Producer({**nodes.config, "enable.idempotence": True}), 0
 
-    def feed(self):
-        for number in range(self.count, self.count + 10 * PROGRESS):
+    def feed(self, count=10 * PROGRESS):
+        for number in range(self.count, self.count + count):
             self.kcat.stdin.write(f"{number}\n")
             self.producer.produce("input", str(number), partition=number % PARTITIONS)
         self.kcat.stdin.flush()
-        self.count += 10 * PROGRESS
+        self.count += count
 
     def finish(self):
         self.kcat.stdin.close()
@@ -83,8 +84,8 @@ class Outcome(NamedTuple):
 
 
 @pytest.fixture(scope="module")
-def nodes(phalanx):
-    with Brokers(phalanx) as cluster:
+def nodes(phalanx, first_level):
+    with Brokers(phalanx, first_level=first_level) as cluster:
         yield cluster
 
 
@@ -109,15 +110,24 @@ def kill_nodes_under_load(nodes, stack):
     ]
     feeder = Feeder(nodes, stack)
 
-    def start_worker(life):
-        return stack.enter_context(Program(f"worker-{life}", [*PYTHON, "transform.py", nodes.servers], HERE))
+    lives = itertools.count()
+
+    def start_worker():
+        command = [*PYTHON, "transform.py", nodes.servers]
+        return stack.enter_context(Program(f"worker-{next(lives)}", command, HERE))
 
     def progress():
         for client, count in [(client, len(client.events("received"))) for client in clients]:
             client.wait_for("received", count + PROGRESS)
 
-    worker = start_worker(0)
-    for life, role in enumerate(["leader", "coordinator"], 1):
+    def open_a_transaction():
+        """The worker needs input, or else the level could rise while no transaction is open."""
+        opened = len(worker.events("open"))
+        feeder.feed(PROGRESS)
+        worker.wait_for("open", opened + 1)
+
+    worker = start_worker()
+    for role in (role for _ in nodes.each_level(open_a_transaction) for role in ["leader", "coordinator"]):
         progress()
         node = nodes.ask("topic", "info", "kcat~0")["leader_node"] if role == "leader" else nodes.coordinator()
         feeder.feed()
@@ -127,7 +137,7 @@ def kill_nodes_under_load(nodes, stack):
         feeder.feed()
         worker.wait_for("open", len(worker.events("open")) + 2)
         worker.kill()
-        worker = start_worker(life)
+        worker = start_worker()
         progress()
         nodes.restart(node)
     stop.touch()
@@ -149,5 +159,10 @@ def test_each_line_of_kcat_is_stored_once_and_in_order(nodes, outcome):
 
 
 def test_transactions_copy_each_record_once_and_in_order(nodes, outcome):
-    wait_until("the worker has copied all", lambda: committed(nodes, "worker", "input") == len(outcome.fed))
+    # From an old level, the worker was fed twice as much, and a busy machine leaves most of that until now.
+    wait_until(
+        "the worker has copied all",
+        lambda: committed(nodes, "worker", "input") == len(outcome.fed),
+        2 * TIMEOUT_S,
+    )
     check_log("transactions", outcome.fed, read_all(nodes, "output"), has_markers=True)
