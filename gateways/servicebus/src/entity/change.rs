@@ -30,8 +30,10 @@ pub(crate) async fn create(scope: &Scope, definition: &Definition) -> Result<Ent
     let properties = definition.properties(scope.state.settings.tier, None)?;
     let (topic, name) = admit_creation(scope, path).await?;
     let mut settings = EngineSettings::new(*kind, &properties);
+    TargetRules::of(scope, &properties).write(&mut settings);
     let write_id = format!("{:016x}", rand::random::<u64>());
     let mut annotations = Annotations::from([(WRITE_ID_ANNOTATION.to_owned(), write_id.into())]);
+    settings.set_ttl_retroactive(scope);
     complete(scope, definition, &name, &properties, &mut settings, &mut annotations).await?;
     if *kind == EntityKind::Topic {
         return insert(scope, path, &name, settings, annotations).await;
@@ -41,7 +43,7 @@ pub(crate) async fn create(scope: &Scope, definition: &Definition) -> Result<Ent
     settings.set_dead_letter(&queue.name, properties.dead_letter_on_expiry);
     let created = insert(scope, path, &name, settings, annotations).await;
     match created.as_ref().map_err(|error| error.condition) {
-        Ok(_) => dead_letter::align(scope, &queue, &properties, target).await?,
+        Ok(_) => dead_letter::align(scope, &queue, None, &properties, target).await?,
         // The entity exists, or may yet.
         Err(Condition::EntityAlreadyExists | Condition::Timeout | Condition::ServerBusy) => {}
         Err(_) => _ = dead_letter::discard(scope, &queue, &name).await,
@@ -59,6 +61,13 @@ pub(crate) async fn update(scope: &Scope, definition: &Definition) -> Result<Ent
 }
 
 pub(crate) async fn delete(scope: &Scope, entity: &Entity) -> Result<(), Error> {
+    // Another gateway's topic may be one part of a larger object, and have records that only it can remove.
+    if entity.kind == EntityKind::Topic {
+        let gateway = scope.own_client().admin().declaration_of(&entity.name).await?.1.gateway;
+        if !gateway.is_empty() && gateway != declarations::topic().gateway {
+            return Err(Error::not_allowed(format!("'{}' belongs to the gateway {gateway}.", entity.name)));
+        }
+    }
     let admin = scope.client.admin().only_uid(entity.uid);
     let deleted = match entity.topic_and_subscription() {
         Some((topic, name)) => admin.delete_subscription(topic, name).await,
@@ -151,13 +160,28 @@ async fn try_update(scope: &Scope, definition: &Definition, mut entity: Entity) 
     if entity.kind != definition.kind {
         return Err(Error::argument(format!("'{}' is a {}.", definition.path, entity.kind.noun())));
     }
-    let wanted = definition.properties(scope.state.settings.tier, Some(&entity.properties))?;
-    entity.settings.write(&wanted, Some(&entity.properties));
+    let before = entity.properties.clone();
+    let wanted = definition.updated_properties(scope.state.settings.tier, &entity)?;
+    entity.settings.write(&wanted, Some(&before));
+    if wanted.default_ttl != before.default_ttl {
+        entity.settings.set_ttl_retroactive(scope);
+    }
+    // An object of another protocol gets a dead-letter queue only if a property or a rule needs one.
+    let needs_dead_letters = entity.was_created_here()
+        || wanted.max_delivery_count != before.max_delivery_count
+        || wanted.dead_letter_on_expiry
+        || wanted.forward_dead_letters_to.is_some()
+        || definition.filter.is_some();
+    let has_target = entity.settings.dead_letter().is_some();
+    let gets_target = entity.was_created_here()
+        || wanted.forward_to != before.forward_to
+        || (needs_dead_letters && !has_target);
+    TargetRules::of(scope, &wanted).update(&mut entity.settings, before.status, gets_target);
     // The name stays as it was first written.
     let definition = &Definition { path: entity.address.entity.clone(), ..definition.clone() };
     complete(scope, definition, &entity.name, &wanted, &mut entity.settings, &mut entity.annotations).await?;
     let target = admit_target(scope, definition, wanted.forward_dead_letters_to.as_deref()).await?;
-    if !entity.may_have_own_dead_letter_queue() {
+    if !entity.may_have_own_dead_letter_queue() || !(has_target || needs_dead_letters) {
         if let Some(other) = entity.settings.dead_letter().filter(|_| target.is_some()) {
             return Err(Error::argument(format!("The dead letters of '{}' go to '{other}'.", entity.name)));
         }
@@ -167,9 +191,13 @@ async fn try_update(scope: &Scope, definition: &Definition, mut entity: Entity) 
         dead_letter::ensure(scope, &definition.path, &entity.name, &entity.name, &wanted, target.clone())
             .await?;
     entity.settings.set_dead_letter(&queue.name, wanted.dead_letter_on_expiry);
+    // Once the entity is saved, a retry could no longer tell this target from one of an operator.
+    if before.forward_dead_letters_to.is_some() && target.is_none() {
+        dead_letter::stop_forwarding(scope, &queue).await?;
+    }
     let saved = save(scope, entity).await?;
     if saved.is_some() {
-        dead_letter::align(scope, &queue, &wanted, target).await?;
+        dead_letter::align(scope, &queue, Some(&before), &wanted, target).await?;
     }
     Ok(saved)
 }
@@ -183,12 +211,8 @@ async fn complete(
     settings: &mut EngineSettings,
     annotations: &mut Annotations,
 ) -> Result<(), Error> {
-    TargetRules::of(scope, properties).write(settings);
     if let Some(receivers) = settings.of_receivers() {
         *receivers.forward_to = admit_target(scope, definition, properties.forward_to.as_deref()).await?;
-    }
-    if let EngineSettings::Subscription(subscription) = &mut *settings {
-        subscription.extra.ttl_retroactive = !scope.state.features.has(Feature::Ends);
     }
     properties.store(definition.path.subscription.as_ref().unwrap_or(&definition.path.name), annotations);
     annotations.extend(definition.annotations.clone());

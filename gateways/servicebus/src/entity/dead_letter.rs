@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use phalanx_client::{Annotations, Error as ClientError, Extended, Queue, QueueSettings};
-use phalanx_gateway::RESERVED_PREFIX;
+use phalanx_gateway::{RESERVED_PREFIX, edit_queue};
 use phalanx_gateway_amqp10_kit::stored_names::DEAD_LETTER_SUFFIX;
 
 use super::change::{require_level, save, until_unchanged};
@@ -145,23 +145,37 @@ pub(super) fn new_settings(properties: &Properties, forward_to: Option<String>) 
     settings
 }
 
-/// Gives a dead-letter queue what follows from the properties of its entity. It never shrinks.
+/// Gives a dead-letter queue what follows from the properties of its entity. It never shrinks. After an
+/// update from `before`, it keeps what an operator has set, unless that property has changed.
 pub(super) async fn align(
     scope: &Scope,
     queue: &Extended<Queue>,
+    before: Option<&Properties>,
     properties: &Properties,
     forward_to: Option<String>,
 ) -> Result<(), Error> {
-    let mut settings = queue.settings();
-    settings.lease = Some(properties.lock_duration);
-    settings.bytes_max = settings.bytes_max.max(Some(properties.max_size_mib * MIB));
-    settings.extra.forward_to = forward_to;
-    TargetRules::of(scope, properties).write_for_dead_letters(&mut settings.extra);
-    if settings != queue.settings() {
-        let admin = scope.own_client().admin().only_uid(queue.uid);
-        admin.extended().update_queue(&queue.name, settings, None, None).await?;
-    }
-    Ok(())
+    let target_rules = TargetRules::of(scope, properties);
+    let change = |settings: &mut Extended<QueueSettings>, _: &mut Annotations| {
+        if before.is_none_or(|before| before.lock_duration != properties.lock_duration) {
+            settings.lease = Some(properties.lock_duration);
+        }
+        if before.is_none_or(|before| before.max_size_mib != properties.max_size_mib) {
+            settings.bytes_max = settings.bytes_max.max(Some(properties.max_size_mib * MIB));
+        }
+        if before.is_none() || forward_to.is_some() {
+            settings.extra.forward_to.clone_from(&forward_to);
+        }
+        let keeps_pause =
+            settings.extra.forward_paused && before.is_some_and(|before| before.status != Status::Disabled);
+        target_rules.write_for_dead_letters(&mut settings.extra);
+        settings.extra.forward_paused |= keeps_pause;
+    };
+    Ok(edit_queue(&scope.own_client().admin().only_uid(queue.uid), &queue.name, change).await?)
+}
+
+pub(super) async fn stop_forwarding(scope: &Scope, queue: &Queue) -> Result<(), Error> {
+    let admin = scope.own_client().admin().only_uid(queue.uid);
+    Ok(edit_queue(&admin, &queue.name, |settings, _| settings.extra.forward_to = None).await?)
 }
 
 /// Deletes the dead-letter queue of an entity that was refused, unless something else uses it.

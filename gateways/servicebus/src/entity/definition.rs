@@ -4,7 +4,7 @@ use phalanx_client::Annotations;
 use phalanx_gateway_amqp10_kit::stored_names::DEAD_LETTER_SUFFIX;
 
 use super::table::{MESSAGE_MAX_KIB, Property, READ_ONLY};
-use super::{AuthorizationRule, EntityKind, PROPERTIES, Properties, Tier};
+use super::{AuthorizationRule, Entity, EntityKind, PROPERTIES, Properties, Tier};
 use crate::Error;
 use crate::address::{EntityPath, strip_segment};
 
@@ -66,6 +66,34 @@ impl Definition {
 
     /// The properties of a new entity, or of one that has `before`.
     pub(crate) fn properties(&self, tier: Tier, before: Option<&Properties>) -> Result<Properties, Error> {
+        self.properties_over(Properties::default(), tier, before)
+    }
+
+    /// The properties after an update. Azure resets those that are left out, but an object of another
+    /// protocol keeps its settings. The exception is `ForwardTo`, which clients can end in no other way.
+    pub(super) fn updated_properties(&self, tier: Tier, entity: &Entity) -> Result<Properties, Error> {
+        let before = &entity.properties;
+        if entity.was_created_here() {
+            return self.properties(tier, Some(before));
+        }
+        let unnamed = Properties {
+            lock_duration: before.lock_duration,
+            max_delivery_count: before.max_delivery_count,
+            duplicate_detection_window: before.duplicate_detection_window,
+            default_ttl: before.default_ttl,
+            auto_delete_on_idle: before.auto_delete_on_idle,
+            dead_letter_on_expiry: before.dead_letter_on_expiry,
+            ..Properties::default()
+        };
+        self.properties_over(unnamed, tier, Some(before))
+    }
+
+    fn properties_over(
+        &self,
+        unnamed: Properties,
+        tier: Tier,
+        before: Option<&Properties>,
+    ) -> Result<Properties, Error> {
         let mut initial = Properties::default();
         if tier == Tier::Standard {
             initial.max_message_size_kib = STANDARD_MESSAGE_KIB;
@@ -78,7 +106,7 @@ impl Definition {
             requires_session: earlier.requires_session,
             requires_duplicate_detection: earlier.requires_duplicate_detection,
             enable_partitioning: earlier.enable_partitioning,
-            ..Properties::default()
+            ..unnamed
         })?;
         if tier == Tier::Standard {
             if wanted.max_message_size_kib != earlier.max_message_size_kib {

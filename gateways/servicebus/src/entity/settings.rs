@@ -8,8 +8,10 @@ use phalanx_client::{DeadLetterReason, Extended, QueueSettings, SubscriptionSett
 use phalanx_gateway::catalog_objects::SettingValues;
 use phalanx_gateway::objects::Stored;
 use phalanx_gateway_amqp10_kit::stored_names::DEAD_LETTER_SUFFIX;
+use phalanx_levels::Feature;
 
 use super::{EngineSettings, Entity, EntityKind, Properties, TargetRules, dead_letter};
+use crate::Scope;
 
 const KIB: u64 = 1024;
 pub(super) const MIB: u64 = 1024 * KIB;
@@ -104,7 +106,7 @@ impl EngineSettings {
         };
         if wanted.requires_duplicate_detection {
             // These give the id that `message::to_native` gives.
-            *dedup_by = Some(match wanted.enable_partitioning {
+            dedup_by.get_or_insert_with(|| match wanted.enable_partitioning {
                 true => [amqp10::MESSAGE_ID, amqp10::GROUP_ID, servicebus::PARTITION_KEY].join(","),
                 false => amqp10::MESSAGE_ID.to_owned(),
             });
@@ -145,8 +147,16 @@ impl EngineSettings {
         }
     }
 
+    /// Below feature level 10, only this setting lets messages expire in a subscription without receivers.
+    pub(super) fn set_ttl_retroactive(&mut self, scope: &Scope) {
+        if let Self::Subscription(subscription) = self {
+            subscription.extra.ttl_retroactive = !scope.state.features.has(Feature::Ends);
+        }
+    }
+
+    /// A target that is in force keeps its reasons, which an operator may have chosen.
     pub(super) fn set_dead_letter(&mut self, name: &str, takes_expired: bool) {
-        if let Some(receivers) = self.of_receivers() {
+        if let Some(receivers) = self.of_receivers().filter(|one| one.dead_letter.as_deref() != Some(name)) {
             *receivers.dead_letter = Some(name.to_owned());
             receivers.dead_letter_on.clear();
             set_expiry_reason(receivers.dead_letter_on, takes_expired);
@@ -219,7 +229,7 @@ impl Entity {
             (&mut settings, &self.settings)
         {
             implied.filter.clone_from(&actual.filter);
-            // It follows from the feature level of the last update.
+            // It follows from the feature level at which the time to live was set.
             implied.extra.ttl_retroactive = actual.extra.ttl_retroactive;
         }
         target_rules.write(&mut settings);

@@ -15,21 +15,30 @@ impl TargetRules {
         Self(scope.state.features.has(Feature::NamedTargets).then_some(properties.status))
     }
 
+    /// Writes the settings of a new entity.
     pub(super) fn write(self, settings: &mut EngineSettings) {
+        self.update(settings, Status::Active, true);
+    }
+
+    /// Lifts a pause or a refusal only if the status `before` had caused it, and not if an operator has.
+    /// Without `by_name`, targets that others have chosen are resolved as they were.
+    pub(super) fn update(self, settings: &mut EngineSettings, before: Status, by_name: bool) {
         let Some(status) = self.0 else { return };
-        let is_paused = matches!(status, Status::Disabled | Status::ReceiveDisabled);
-        let refuses = matches!(status, Status::Disabled | Status::SendDisabled);
+        let follow = |setting: &mut bool, cause: Status| {
+            let applies = |status| status == Status::Disabled || status == cause;
+            *setting = applies(status) || (*setting && !applies(before));
+        };
         match settings {
             EngineSettings::Queue(queue) => {
-                queue.extra.targets_by_name = true;
-                queue.extra.forward_paused = is_paused;
-                queue.extra.refuses_forwarded = refuses;
+                queue.extra.targets_by_name |= by_name;
+                follow(&mut queue.extra.forward_paused, Status::ReceiveDisabled);
+                follow(&mut queue.extra.refuses_forwarded, Status::SendDisabled);
             }
             EngineSettings::Subscription(subscription) => {
-                subscription.extra.targets_by_name = true;
-                subscription.extra.forward_paused = is_paused;
+                subscription.extra.targets_by_name |= by_name;
+                follow(&mut subscription.extra.forward_paused, Status::ReceiveDisabled);
             }
-            EngineSettings::Topic(topic) => topic.extra.refuses_forwarded = refuses,
+            EngineSettings::Topic(topic) => follow(&mut topic.extra.refuses_forwarded, Status::SendDisabled),
         }
     }
 

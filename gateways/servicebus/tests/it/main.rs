@@ -9,6 +9,7 @@ mod forwarding;
 mod management;
 mod names;
 mod objects;
+mod others_settings;
 mod receiving;
 mod renewal;
 mod rest;
