@@ -1,10 +1,11 @@
 //! What this gateway declares its objects to be (ADR 0096).
 
-use phalanx_client::Declaration;
+use phalanx_client::{Declaration, Trait};
 use phalanx_gateway::Gateway as _;
 
 use crate::IbmMqGateway;
 
-pub(crate) fn queue() -> Declaration {
-    IbmMqGateway::declaration("queue", &[])
+/// `is_fifo` stands for `MSGDLVSQ(FIFO)`.
+pub(crate) fn queue(is_fifo: bool) -> Declaration {
+    IbmMqGateway::declaration("queue", if is_fifo { &[Trait::IgnoresPriority] } else { &[] })
 }

@@ -3,11 +3,12 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use phalanx_client::{Annotations, DeadLetterReason, Extended, Overflow, Queue, QueueSettings};
+use phalanx_client::{Annotations, DeadLetterReason, Extended, Overflow, Queue, QueueSettings, Trait};
 use phalanx_gateway::has_relayed_dead_letters;
 use phalanx_gateway_amqp10_kit::names::ALIAS_KIND;
 use phalanx_gateway_amqp10_kit::stored_names::{MQ_PRIORITY_ANNOTATION, MQ_TYPE_ANNOTATION};
 use phalanx_gateway_amqp10_kit::topics::TREE;
+use phalanx_levels::Feature;
 
 use super::{Change, Step, StepError, if_found, refuse};
 use crate::declarations;
@@ -46,7 +47,7 @@ pub(super) fn backout_queues(definitions: &Definitions) -> BTreeSet<&str> {
 /// or a link has created beforehand.
 fn check_may_change(queue: &Extended<Queue>, wanted: &QueueSettings) -> Result<(), StepError> {
     let gateway = queue.declaration().gateway.as_str();
-    if !["", GATEWAY_OF_LINKS, &declarations::queue().gateway].contains(&gateway) {
+    if !["", GATEWAY_OF_LINKS, &declarations::queue(false).gateway].contains(&gateway) {
         return Err(refuse(format!("the queue belongs to the gateway {gateway}")));
     }
     if has_relayed_dead_letters(&queue.settings) && wanted.dead_letter != queue.settings.dead_letter {
@@ -74,6 +75,7 @@ impl Step<'_> {
         let mut wanted =
             self.with_attributes(existing.as_ref().map(QueueDefinition::of).unwrap_or_default())?;
         self.set_backout_queue(&mut wanted.settings.base).await?;
+        self.warn_of_other_order(existing.as_ref());
         let is_same = existing.as_ref().map(|queue| QueueDefinition::of(queue) == wanted);
         let change = self.decide(is_same.filter(|_| !self.was_created(Kind::Local, self.name)))?;
         if change != Change::None && is_same != Some(true) {
@@ -88,6 +90,27 @@ impl Step<'_> {
             self.write_queue(wanted, is_by_name, existing.map(|queue| queue.version)).await?;
         }
         Ok(change)
+    }
+
+    fn is_fifo(&self) -> bool {
+        self.object.text("MSGDLVSQ") == "FIFO"
+    }
+
+    fn warn_of_other_order(&mut self, existing: Option<&Extended<Queue>>) {
+        let (will_be_fifo, why) = match existing {
+            Some(queue) if self.features.has(Feature::Declarations) => {
+                let is_fifo = queue.declaration().traits.has(Trait::IgnoresPriority);
+                (is_fifo, "the order is fixed when a queue is created".to_owned())
+            }
+            _ => (
+                self.is_fifo() && self.features.has(Feature::Declarations),
+                format!("it needs feature level {}", Feature::Declarations.level()),
+            ),
+        };
+        if self.sets("MSGDLVSQ") && will_be_fifo != self.is_fifo() {
+            let wanted = if self.is_fifo() { "FIFO" } else { "PRIORITY" };
+            self.warnings.push(format!("MSGDLVSQ({wanted}) is left out: {why}"));
+        }
     }
 
     async fn existing_queue(&self) -> Result<Option<Extended<Queue>>, StepError> {
@@ -126,7 +149,7 @@ impl Step<'_> {
         annotations: Annotations,
         version: Option<u64>,
     ) -> Result<Extended<Queue>, phalanx_client::Error> {
-        let admin = self.client.admin().declaring(declarations::queue());
+        let admin = self.client.admin().declaring(declarations::queue(self.is_fifo()));
         match version {
             // A transaction receives from one shard, and programs expect it to span the queue manager.
             None => admin.extended().create_queue(self.name, TREE, settings, annotations).await,

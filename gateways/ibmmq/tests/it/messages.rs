@@ -5,7 +5,7 @@ use std::time::Duration;
 use phalanx_client::{Message, Peek};
 use tokio::time::{Instant, sleep};
 
-use crate::support::{CSRF, Fixture, failure, json};
+use crate::support::{CSRF, Fixture, TEXT, failure, json};
 
 #[tokio::test(start_paused = true)]
 async fn a_message_comes_back_with_all_its_headers() {
@@ -135,4 +135,27 @@ async fn a_reply_address_is_a_uri_in_jms_and_has_its_queue_manager_in_rest() {
     for expected in ["R@other", "R@QM1"] {
         assert_eq!(fixture.call("DELETE", "Q/message").await.header("ibm-mq-md-replyto"), Some(expected));
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn messages_without_a_priority_interleave_whatever_the_default_and_a_fifo_queue_ignores_priorities() {
+    let fixture = Fixture::start().await;
+    fixture.define("def ql(plain); def ql(five) defprty(5); def ql(fifo) msgdlvsq(fifo)").await;
+    for (queue, expected) in [
+        ("PLAIN", ["9", "3", "native", "v3", "v1", "last"]),
+        ("FIVE", ["9", "native", "v3", "v1", "last", "3"]),
+        ("FIFO", ["native", "3", "v3", "v1", "9", "last"]),
+    ] {
+        let object = format!("queue/{queue}");
+        fixture.native.send(queue, ["native"]).await.unwrap();
+        fixture.post(&object, &["ibm-mq-md-priority: 3"], "3").await;
+        fixture.post(&object, &[], "v3").await;
+        let target = format!("POST /ibmmq/rest/v1/messaging/qmgr/QM1/{object}/message");
+        assert_eq!(fixture.gateway.http(&target, &[CSRF, TEXT], "v1").await.status, 201);
+        fixture.post(&object, &["ibm-mq-md-priority: 9"], "9").await;
+        fixture.native.send(queue, ["last"]).await.unwrap();
+        assert_eq!(fixture.drain(queue).await, expected, "{queue}");
+    }
+    let omissions = fixture.import(b"alter ql(plain) msgdlvsq(fifo)", false).await.omissions();
+    assert!(matches!(&omissions[..], [only] if only.contains("MSGDLVSQ(FIFO) is left out")), "{omissions:?}");
 }
