@@ -51,7 +51,7 @@ impl Relay for SnsRelay {
     }
 
     async fn run(&mut self, stop: &CancellationToken) -> Result<(), Interruption> {
-        let store = Store(self.client.clone());
+        let store = Store::new(self.client.clone(), &self.state.features);
         let subscription = &self.subscription;
         let update = Box::pin(async {
             if subscription.is_ended {

@@ -86,7 +86,7 @@ pub(crate) async fn dead_letter_queues(
 ) -> Result<Vec<Entry>, ObjectError> {
     let mut topics_by_queue: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
     for namespace in call.state.settings.accounts.namespaces() {
-        let store = Store(call.state.callers.own().in_namespace(namespace));
+        let store = Store::new(call.state.callers.own().in_namespace(namespace), &call.state.features);
         for one in store.records_with_prefix("").await? {
             let Some(queue) = local_name(call, one.dead_letter_queue().ok().flatten()) else { continue };
             if viewer.allows(AccessAction::Observe, &queue) && selection.name.is_none_or(|name| name == queue)

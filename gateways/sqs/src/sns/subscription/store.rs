@@ -8,6 +8,8 @@ use std::time::Duration;
 
 use futures::future::try_join_all;
 use phalanx_client::{Annotations, Client, Error, FEEDS_ANNOTATION, Record, SubscriptionSettings};
+use phalanx_gateway::Features;
+use phalanx_levels::Feature;
 use tokio::time::sleep;
 
 use super::{Protocol, Subscription};
@@ -31,7 +33,7 @@ pub(super) const RELAY_RESUME: Duration = Duration::from_secs(2);
 pub(in crate::sns) const CALLS_MAX: usize = 32;
 
 /// The subscriptions of one namespace. It acts in the gateway's own name.
-pub(in crate::sns) struct Store(pub(in crate::sns) Client);
+pub(in crate::sns) struct Store(pub(in crate::sns) Client, Features);
 
 impl Subscription {
     pub(in crate::sns) fn decode(record: &Record) -> Option<Self> {
@@ -61,7 +63,11 @@ impl Subscription {
 
 impl Store {
     pub(in crate::sns) fn of(call: &Call, topic: &TopicAddress) -> Self {
-        Self(call.state.callers.own().in_namespace(topic.client.namespace()))
+        Self::new(call.state.callers.own().in_namespace(topic.client.namespace()), &call.state.features)
+    }
+
+    pub(in crate::sns) fn new(own: Client, features: &Features) -> Self {
+        Self(own, features.clone())
     }
 
     /// The record for the endpoint that this id is of. It may have another id, or have lost its backlog.
@@ -70,7 +76,10 @@ impl Store {
     }
 
     pub(super) async fn read(&self, key: &str) -> Result<Option<Subscription>, Error> {
-        let record = or_none_in_old_cluster(self.0.records().get(RECORD_KIND, key).await)?;
+        if !self.1.has(Feature::Records) {
+            return Ok(None);
+        }
+        let record = self.0.records().get(RECORD_KIND, key).await?;
         Ok(record.as_ref().and_then(Subscription::decode))
     }
 
@@ -95,7 +104,10 @@ impl Store {
     }
 
     pub(super) async fn records_with_prefix(&self, prefix: &str) -> Result<Vec<Subscription>, Error> {
-        let records = or_none_in_old_cluster(self.0.records().list(RECORD_KIND, prefix).await)?;
+        if !self.1.has(Feature::Records) {
+            return Ok(Vec::new());
+        }
+        let records = self.0.records().list(RECORD_KIND, prefix).await?;
         Ok(records.iter().filter_map(Subscription::decode).collect())
     }
 
@@ -222,11 +234,4 @@ pub(in crate::sns) fn backlog_settings(
     let texts = [(FILTER_ANNOTATION, filter.to_owned()), (FEEDS_ANNOTATION, feeds)];
     let texts = texts.into_iter().filter(|(_, text)| !text.is_empty());
     (settings, texts.map(|(key, text)| (key.to_owned(), text.into())).collect())
-}
-
-fn or_none_in_old_cluster<T: Default>(read: Result<T, Error>) -> Result<T, Error> {
-    match read {
-        Err(error) if error.needs_feature_level() || error.is_unsupported() => Ok(T::default()),
-        read => read,
-    }
 }
