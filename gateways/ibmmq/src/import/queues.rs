@@ -43,8 +43,8 @@ pub(super) fn backout_queues(definitions: &Definitions) -> BTreeSet<&str> {
     names.map(|name| definitions.find(Kind::Alias, name).map_or(name, |alias| alias.text("TARGET"))).collect()
 }
 
-/// The import makes a queue one of IBM MQ. That is for queues without an owner, such as those that an operator
-/// or a link has created beforehand.
+/// The import makes a queue one of IBM MQ. That is for queues without an owner, such as those that an
+/// operator or a link has created beforehand.
 fn check_may_change(queue: &Extended<Queue>, wanted: &QueueSettings) -> Result<(), StepError> {
     let gateway = queue.declaration().gateway.as_str();
     if !["", GATEWAY_OF_LINKS, &declarations::queue(false).gateway].contains(&gateway) {
@@ -82,7 +82,7 @@ impl Step<'_> {
             if let Some(queue) = &existing {
                 check_may_change(queue, &wanted.settings)?;
             }
-            // A queue that others have created follows the names of targets only once the script gives it one.
+            // A queue of others follows the names of targets only once the script gives it one.
             let is_by_name = existing.as_ref().is_none_or(|queue| {
                 (queue.annotations.contains_key(MQ_TYPE_ANNOTATION) && queue.declaration().is_recognised)
                     || queue.settings.dead_letter != wanted.settings.dead_letter

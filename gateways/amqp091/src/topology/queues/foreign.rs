@@ -88,7 +88,7 @@ impl Queues<'_> {
         if !declaration.gateway.is_empty() {
             return refuse(&format!("it belongs to the gateway {}", declaration.gateway));
         }
-        // Gateways annotate the native queues that they take over. Older queues of SQS have only this setting.
+        // Gateways annotate the native queues that they take over. Older ones of SQS have only this setting.
         if !queue.annotations.is_empty() || (declaration.is_recognised && queue.settings.count_all_deliveries)
         {
             return refuse("its annotations or settings may be those of another gateway");
