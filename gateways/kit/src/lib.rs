@@ -19,6 +19,7 @@
 //! - [`is_transient`] says which errors to retry, and a [`Backoff`] when.
 //! - [`message_ids`] gives each message an id that all protocols agree on.
 //! - [`QueueRoom`] tells whether a queue is full, and [`quote`] writes strings into filters and XML.
+//! - [`is_name_of_topic`] tells whether a client declares a queue under the name of a topic.
 //! - [`named_properties`] shows the properties of a message as attributes.
 //! - [`inspect`] shows operators the properties of a message, and why it is a dead letter.
 //! - A [`SettingEffect`] says what a setting of the original system does here.
@@ -79,6 +80,7 @@ mod scope;
 pub mod secret;
 mod setting_effect;
 pub mod test_message;
+mod topic_names;
 pub mod upgrade;
 
 pub use access::{Caller, Credentials, LoginError, LoginOrigin, Resource};
@@ -109,3 +111,4 @@ pub use renewal::LOGIN_BYTES_MAX;
 pub use retry::{Backoff, is_transient};
 pub use scope::{AccessDenied, Scope};
 pub use setting_effect::SettingEffect;
+pub use topic_names::is_name_of_topic;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use phalanx_client::{Annotations, Error, Queue};
-use phalanx_gateway::LogLimit;
+use phalanx_gateway::{LogLimit, is_name_of_topic};
 use serde_json::json;
 
 use super::attributes::check_dead_letter_queue;
@@ -50,7 +50,11 @@ async fn find_or_create(
     let address = &QueueAddress { name: location.name.clone(), ..address.clone() };
     match store::find(&address.client, &address.name).await {
         Err(Error::QueueNotFound { .. }) => {}
-        found => return check_same(call, address, &found?, wanted, &tags),
+        found => {
+            let existing = found?;
+            check_is_no_topic(address).await?;
+            return check_same(call, address, &existing, wanted, &tags);
+        }
     }
     check_dead_letter_queue(call, address, wanted).await?;
     let mut settings = attributes::new_settings(name::is_fifo(&address.name));
@@ -64,11 +68,19 @@ async fn find_or_create(
         // Somebody else has created it meanwhile.
         Err(Error::AlreadyExists { .. }) => {
             let existing = store::find(&address.client, &address.name).await?;
+            check_is_no_topic(address).await?;
             check_same(call, address, &existing, wanted, &tags)?;
         }
         created => created?,
     }
     call.state.cache.forget(&address.client, &address.name);
+    Ok(())
+}
+
+async fn check_is_no_topic(address: &QueueAddress) -> Result<(), ApiError> {
+    if is_name_of_topic(&address.client.admin(), &address.name).await? {
+        return Err(invalid_value("QueueName", &address.name, "A topic of another protocol has this name."));
+    }
     Ok(())
 }
 

@@ -170,3 +170,10 @@ async fn without_access_rules_the_sender_is_the_account_whatever_a_header_says()
     fixture.client.send("q", [Message::new("m").header("sqs-sender", "user:ann")]).await.unwrap();
     assert_eq!(fixture.receive(&url).await[0]["Attributes"]["SenderId"], "000000000000");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_topic_does_not_pass_for_the_queue_of_its_name() {
+    let fixture = Fixture::start().await;
+    fixture.client.admin().create_topic("news", phalanx_client::TopicSettings::default()).await.unwrap();
+    assert_eq!(fixture.refused("CreateQueue", json!({ "QueueName": "news" })).await, "InvalidParameterValue");
+}

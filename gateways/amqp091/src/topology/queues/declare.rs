@@ -5,6 +5,7 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use phalanx_client::{AccessAction, Annotations, Error, Extended, Queue, QueueInfo, QueueSettings};
+use phalanx_gateway::is_name_of_topic;
 use phalanx_levels::Feature;
 use tokio::time::Instant;
 
@@ -191,10 +192,24 @@ impl Queues<'_> {
         if let Some(current) = current {
             wanted.check_equivalent(object, &current)?;
             self.complete_queue(&info.queue, current).await?;
-        } else if !Box::pin(self.declare_foreign(info, wanted)).await? {
-            return Ok(None);
+        } else {
+            Box::pin(self.check_is_no_topic(&info.queue.name)).await?;
+            if !Box::pin(self.declare_foreign(info, wanted)).await? {
+                return Ok(None);
+            }
         }
         Ok(Some(QueueStatus::of(info)))
+    }
+
+    async fn check_is_no_topic(self, name: &str) -> Result<()> {
+        let host = &self.session.host;
+        if is_name_of_topic(&host.client.admin(), name).await? {
+            return Err(precondition_failed(format!(
+                "{} cannot be declared: a topic has its name",
+                host.queue(name)
+            )));
+        }
+        Ok(())
     }
 
     /// `None`: the name is taken by now, or not free yet.

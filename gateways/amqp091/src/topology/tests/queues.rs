@@ -136,3 +136,17 @@ async fn a_purge_does_not_count_messages_beyond_their_delivery_limit() {
     fixture.next("q").await.unwrap().nack(Duration::ZERO).await.unwrap();
     assert_eq!(fixture.one.queues().purge("q").await, Ok(1));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_topic_does_not_pass_for_the_queue_of_its_name() {
+    let fixture = Fixture::start().await;
+    fixture
+        .one
+        .client()
+        .admin()
+        .create_topic("news", phalanx_client::TopicSettings::default())
+        .await
+        .unwrap();
+    let error = declare(&fixture.one, "news", "durable", json!({})).await.unwrap_err();
+    assert!(error.code == ReplyCode::PreconditionFailed && error.text.contains("a topic"), "{error}");
+}
