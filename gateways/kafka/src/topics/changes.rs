@@ -188,8 +188,8 @@ impl Topics {
         Err(contended())
     }
 
-    /// Rolls back a change whose partitions cannot all be created, for example because of a quota. Its configs
-    /// stay, and the next change writes the settings that are still pending.
+    /// Rolls back a change whose partitions cannot all be created, for example because of a quota. Its
+    /// configs stay, and the next change writes the settings that are still pending.
     async fn give_up(&self, name: &str, row: &TopicRow, version: u64) -> Result<(), Error> {
         let is_new = row.ready == 0;
         let partitions = if is_new { row.partitions } else { row.ready };

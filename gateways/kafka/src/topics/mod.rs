@@ -60,8 +60,8 @@ pub(crate) struct TopicRow {
     /// The feature level that the partitions' settings were computed for, or 0 below level 9.
     #[serde(skip_serializing_if = "is_zero")]
     pub(crate) level: u32,
-    /// What the unfinished change writes to the partitions that are ready. `None` if there is no such change, or
-    /// its gateway has not stored this.
+    /// What the unfinished change writes to the partitions that are ready. `None` if there is no such change,
+    /// or its gateway has not stored this.
     #[serde(skip_serializing_if = "is_not_stored")]
     pending: Option<PendingSettings>,
 }

@@ -1,7 +1,7 @@
 //! Makes the partitions of a topic match its row.
 //!
-//! Partitions carry the id of their topic, so a delayed step for a deleted topic does not touch a new topic of
-//! the same name.
+//! Partitions carry the id of their topic, so a delayed step for a deleted topic does not touch a new topic
+//! of the same name.
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use parking_lot::Mutex;
@@ -19,8 +19,8 @@ pub const TOPIC_ID_ANNOTATION: &str = "kafka.topic-id";
 const UPDATE_ATTEMPTS_MAX: usize = 8;
 
 impl Topics {
-    /// Brings the partitions that are ready up to date with the row that has this version, and recreates those
-    /// that an operator has deleted.
+    /// Brings the partitions that are ready up to date with the row that has this version, and recreates
+    /// those that an operator has deleted.
     pub(super) async fn update_partitions(
         &self,
         name: &str,
@@ -51,8 +51,8 @@ impl Topics {
         self.cover(name, &others, &lost, Place::Latest).await
     }
 
-    /// Creates the partitions that are not ready, with the bindings and subscriptions of the whole topic. They
-    /// get the settings that the configs imply: what an operator has set belongs to one partition.
+    /// Creates the partitions that are not ready, with the bindings and subscriptions of the whole topic.
+    /// They get the settings that the configs imply: what an operator has set belongs to one partition.
     pub(super) async fn add_partitions(&self, name: &str, row: &TopicRow) -> Result<(), Error> {
         let added = row.ready..row.partitions;
         let make = |index| async move { self.make_partition(name, index, row).await.map(drop) };
@@ -81,7 +81,8 @@ impl Topics {
         Ok(PendingSettings::guess(row, topics.iter().filter(|topic| topic_id_of(topic) == Some(row.id))))
     }
 
-    /// Creates a partition, unless it exists. Returns whether it has exactly the settings that the row implies.
+    /// Creates a partition, unless it exists. Returns whether it has exactly the settings that the row
+    /// implies.
     async fn make_partition(&self, name: &str, index: i32, row: &TopicRow) -> Result<bool, Error> {
         let admin = self.own.admin().declaring(declarations::partition());
         let log = partition_name(name, index);
@@ -98,6 +99,10 @@ impl Topics {
             Some((_, leftover)) if self.read_row(name).await?.is_some_and(|(now, _)| now.id == row.id) => {
                 ok_if_missing(admin.only_uid(leftover.uid).delete_topic(&log).await)?;
                 admin.extended().create_topic(&log, "", settings, annotations).await.map(|_| true)
+            }
+            None if admin.kind_of(&log).await.is_ok() => {
+                let message = format!("partition {index} needs the name {log}, which another object has");
+                Err(Error::Invalid { message })
             }
             _ => Err(taken),
         }

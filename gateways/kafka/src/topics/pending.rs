@@ -56,8 +56,8 @@ impl PendingSettings {
         pending
     }
 
-    /// The writes for a change whose record does not name them. A partition that was never updated still shows
-    /// what the gateway had derived. Any other value may be an operator's, and is never lowered.
+    /// The writes for a change whose record does not name them. A partition that was never updated still
+    /// shows what the gateway had derived. Any other value may be an operator's, and is never lowered.
     pub(super) fn guess<'a>(row: &TopicRow, partitions: impl Iterator<Item = &'a Extended<Topic>>) -> Self {
         let mut pending = Self { is_guessed: true, ..Self::default() };
         let implied = row.settings();

@@ -73,8 +73,8 @@ impl Topics {
         let before = row.configs.settings(row.level);
         let row = TopicRow { configs, level: row.level.max(Feature::KeyRetention.level()), ..row };
         let after = row.configs.settings(row.level);
-        // An ordinary change would replace an operator's retention, but a default must not. The row is written
-        // last here, because only the old row shows which settings are native.
+        // An ordinary change would replace an operator's retention, but a default must not. The row is
+        // written last here, because only the old row shows which settings are native.
         let admin = self.own.admin();
         for partition in 0..row.partitions {
             let log = admin.extended().topic_info(&partition_name(name, partition)).await?.topic();

@@ -114,12 +114,13 @@ def test_a_running_reader_finds_an_added_partition(phalanx, nodes, command):
     topic = f"followed-{command.split()[0]}"
     nodes.create(topic)
     fill(nodes, topic, 0, "a")
-    words = ["timeout", str(TIMEOUT_S), phalanx, *command.format(topic).split(), "--json", "--count", "3"]
+    words = ["timeout", str(TIMEOUT_S), phalanx, *command.format(topic).split(), "--json", "--count", "2"]
     with subprocess.Popen(words, env=nodes.environment(), stdout=subprocess.PIPE, text=True) as reader:
         first = reader.stdout.readline()
         grow(nodes, topic, 2)
-        fill(nodes, topic, 1, "bc")
-        assert [json.loads(line)["body"] for line in [first, *reader.stdout]] == ["a", "b", "c"]
+        fill(nodes, topic, 1, "b")
+        assert [json.loads(line)["body"] for line in [first, *reader.stdout]] == ["a", "b"]
+    assert reader.returncode == 0
 
 
 def test_a_file_from_before_the_growth_still_describes_the_whole(phalanx, tmp_path):

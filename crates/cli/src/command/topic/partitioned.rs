@@ -85,8 +85,8 @@ impl PartitionedTopic {
         }
     }
 
-    /// Fails if a replay would meet packed batches in a partition that lacks the binding or subscription `new`.
-    /// Call it before the first partition is changed.
+    /// Fails if a replay would meet packed batches in a partition that lacks the binding or subscription
+    /// `new`. Call it before the first partition is changed.
     pub(super) async fn check_replays(
         &self,
         admin: &Admin,
