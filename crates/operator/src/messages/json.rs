@@ -17,8 +17,12 @@ pub fn message(object: &mut Map<String, Value>, message: &Message) {
     let mut headers = Map::new();
     for (name, header) in &message.headers {
         if name.ends_with("_base64") {
-            // As text, it would be read back as the encoded value of another header.
+            // The text alone would be read back as the encoded value of another header. Programs read it
+            // under its own name, so it stays there unless such a header needs that name.
             headers.insert(format!("{name}_base64"), json!(STANDARD.encode(header)));
+            if let Ok(text) = str::from_utf8(header) {
+                headers.entry(name).or_insert_with(|| json!(text));
+            }
         } else {
             text_or_base64(&mut headers, name, header);
         }

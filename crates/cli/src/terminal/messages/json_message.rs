@@ -179,11 +179,15 @@ fn message(described: MessageJson) -> Result<Message, String> {
     if let Some(group) = decode_field("group", described.group, described.group_base64)? {
         message = message.group(group);
     }
-    for (name, value) in described.headers.unwrap_or_default() {
+    let headers = described.headers.unwrap_or_default();
+    for (name, value) in &headers {
         let Some(value) = value else { continue };
+        let has_encoded_copy =
+            || headers.get(&format!("{name}_base64")) == Some(&Some(STANDARD.encode(value)));
         message = match name.strip_suffix("_base64") {
-            Some(plain) => message.header(plain, decode(&name, &value)?),
-            None => message.header(name, value),
+            Some(_) if has_encoded_copy() => continue,
+            Some(plain) => message.header(plain, decode(name, value)?),
+            None => message.header(name, value.clone()),
         };
     }
     Ok(message)
@@ -230,6 +234,7 @@ mod tests {
             .header("tenant", "acme")
             .header("raw", vec![0xfe])
             .header("raw_base64", "text")
+            .header("photo_base64", "YQ==")
             .content_type("text/plain")
             .deduplication_id("d")
             .correlation_id("c")
