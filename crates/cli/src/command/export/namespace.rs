@@ -1,6 +1,6 @@
 //! Gathers the definitions of one namespace from the cluster and from all gateways.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use phalanx_client::{Client, Error};
 use phalanx_gateway::objects::{ObjectError, Objects};
@@ -9,7 +9,7 @@ use phalanx_host::PROTOCOLS;
 use super::{native, secrets, some_of};
 use crate::gateway_data::{Ownership, is_internal};
 use crate::resources::{
-    DeclaredObject, DeclaredPolicy, DeclaredSchedule, POLICY, Resource, ResourceFile, SCHEDULE,
+    DeclaredObject, DeclaredPolicy, DeclaredSchedule, POLICY, Resource, ResourceFile, ResourceKind, SCHEDULE,
 };
 use crate::terminal::output::Failure;
 
@@ -78,6 +78,7 @@ impl NamespaceExport {
         let owners: BTreeSet<Ownership> = resources.iter().map(Ownership::of).collect();
         let objects = Objects::new(client.clone());
         let mut defined = BTreeSet::new();
+        let mut taken_over = Vec::new();
         for protocol in PROTOCOLS.0 {
             let own_records =
                 record_kinds.extract_if(.., |kind| protocol.record_kinds.contains(&kind.as_str()));
@@ -91,10 +92,16 @@ impl NamespaceExport {
                         .extend(export.left_out.iter().map(|what| format!("{}: {what}", protocol.name)));
                     let foreign = declared_by_others(&resources, protocol.name);
                     for mut definition in export.definitions {
-                        // The gateway would create it with its own declaration, so it stays a native entry.
-                        if definition.stored.iter().any(|stored| foreign.contains(stored.name())) {
+                        let used: Vec<&Resource> = definition
+                            .stored
+                            .iter()
+                            .filter_map(|one| foreign.get(one.name()).copied())
+                            .collect();
+                        // The gateway would create these with its own declaration.
+                        if !used.is_empty() && used.iter().copied().all(needs_no_definition) {
                             continue;
                         }
+                        taken_over.extend(used.into_iter().map(Resource::name));
                         if secrets::mask_definition(protocol.name, &mut definition, with_secrets) {
                             masked.push(definition.name.clone());
                         }
@@ -111,18 +118,33 @@ impl NamespaceExport {
                 Err(error) => self.gaps.push(lack(error)),
             }
         }
+        self.left_out.extend(
+            some_of(taken_over)
+                .map(|names| format!("the declaration of {names}, which a gateway will create")),
+        );
         let of_programs = some_of(record_kinds.into_iter().filter(|kind| !is_internal(kind)).collect());
         self.left_out.extend(of_programs.map(|kinds| format!("the records of programs: {kinds}")));
         Ok(defined)
     }
 }
 
-/// The names of the resources that were declared as native, or by another gateway than `gateway`. Parts are not
-/// among them, because they are meaningless without their object's definition.
-fn declared_by_others(resources: &[Resource], gateway: &str) -> BTreeSet<String> {
+/// The resources that were declared as native, or by another gateway than `gateway`, by name.
+fn declared_by_others<'a>(resources: &'a [Resource], gateway: &str) -> BTreeMap<String, &'a Resource> {
     let is_foreign = |one: &&Resource| {
         one.declaration().is_some_and(|declared| !declared.is_recognised && declared.gateway != gateway)
-            && matches!(Ownership::of(one), Ownership::Native | Ownership::Defined(_))
     };
-    resources.iter().filter(is_foreign).map(Resource::name).collect()
+    resources.iter().filter(is_foreign).map(|one| (one.name(), one)).collect()
+}
+
+/// Whether a native entry describes all of a resource that a gateway also has a definition for.
+fn needs_no_definition(resource: &Resource) -> bool {
+    match Ownership::of(resource) {
+        Ownership::Native => true,
+        // The routes of dead letters and the relays of subscriptions are records, which only a gateway writes.
+        // Without them, the copy's messages would wait forever.
+        Ownership::Defined(_) => {
+            resource.kind() != ResourceKind::Subscription && !resource.dead_letter().is_some_and(is_internal)
+        }
+        Ownership::Part(_) | Ownership::Internal | Ownership::Transient => false,
+    }
 }

@@ -51,12 +51,25 @@ pub fn trim(
     let is_lost = |name: &str| !exported.contains(name) && !defined.contains(name);
     let mut left_out = remove_orphans(file, &observed, &is_lost);
     left_out.extend(unset_lost_targets(file, &is_lost));
+    left_out.extend(unrouted_dead_letters(file));
     left_out.extend(some_of(parts).map(|names| format!("parts that no definition makes: {names}")));
     observed.temporary.retain(|name| !name.starts_with(TEMPORARY_PREFIX) && !defined.contains(name));
     left_out.extend(
         some_of(observed.temporary).map(|names| format!("what is temporary or has an owner: {names}")),
     );
     left_out
+}
+
+/// A gateway can route the dead letters of a queue that it did not create, by a record that no file has. The
+/// target stays in the file, so that a copy keeps its dead letters instead of dropping them.
+fn unrouted_dead_letters(file: &ResourceFile) -> Option<String> {
+    let is_unrouted = |one: &Resource| {
+        one.dead_letter().is_some_and(is_internal) && Ownership::of(one) == Ownership::Native
+    };
+    let names = some_of(file.resources().into_iter().filter(is_unrouted).map(|one| one.name()).collect())?;
+    Some(format!(
+        "where a gateway routes the dead letters of {names} (they wait until a client says it again)"
+    ))
 }
 
 fn remove(file: &mut ResourceFile, dropped: &Names, defined: &Names) {

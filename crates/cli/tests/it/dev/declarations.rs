@@ -1,4 +1,5 @@
 //! `export` and `apply` carry what an object is.
+#![allow(clippy::unwrap_used)]
 
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -155,4 +156,46 @@ fn an_older_object_is_copied_with_its_traits_by_a_file_that_releases_can_read() 
         assert!(original.is_recognised && original.traits.iter().next().is_some(), "{name}");
         assert_eq!(declaration(shell, "copy", name), original);
     }
+}
+
+#[test]
+fn a_native_queue_that_a_gateway_has_changed_keeps_its_declaration_unless_it_needs_a_route() {
+    let dir = tempdir().unwrap();
+    let dev = Dev::start(dir.path(), "--nodes 1 --gateways amqp");
+    let shell = &dev.shell;
+    let file = "
+amqp:
+  queue:
+    - {name: timed, arguments: {x-message-ttl: 60000}}
+    - {name: routed, arguments: {x-dead-letter-exchange: amq.fanout}}
+";
+    shell.run_with_input("apply -f -", file).ok();
+    // Give native queues the gateway's annotations, so that it lists them as its own.
+    for name in ["timed", "routed"] {
+        let info = shell.json(&format!("queue info {name}"));
+        shell.run(&format!("queue delete {name} --yes")).ok();
+        let queue = json!({
+            "name": name,
+            "dead_letter": info["settings"]["dead_letter"],
+            "annotations": info["annotations"],
+            "declaration": { "gateway": "" },
+        });
+        shell.run_with_input("apply -f -", &json!({ "queue": [queue] }).to_string()).ok();
+    }
+    let exported = shell.run("export --output json");
+    assert!(exported.err().contains("the declaration of routed,"), "{}", exported.err());
+    let exported: serde_json::Value = serde_json::from_str(&exported.ok()).unwrap();
+    assert_eq!(exported["amqp"]["queue"].as_array().unwrap().len(), 1, "{exported}");
+
+    let other_dir = tempdir().unwrap();
+    let other = Dev::start(other_dir.path(), "--nodes 1 --gateways amqp");
+    other.shell.run_with_input("apply -f -", &exported.to_string()).ok();
+    assert_eq!(other.shell.json("export"), exported);
+    assert!(declaration(&other.shell, "default", "timed").is_native());
+    assert_eq!(declaration(&other.shell, "default", "routed").gateway, "amqp");
+
+    // Without the annotation, the gateway has no definition that could restore the route.
+    let target = &shell.json("queue info routed")["settings"]["dead_letter"];
+    shell.run(&format!("queue create unmarked --dead-letter {}", super::text(target))).ok();
+    assert!(shell.run("export").err().contains("routes the dead letters of unmarked"));
 }
