@@ -15,7 +15,9 @@ pub(crate) mod tags;
 
 use crate::call::define_actions;
 
-pub(crate) use batch::{read_entries, read_published_entries};
+#[cfg(debug_assertions)]
+pub(crate) use batch::read_entries;
+pub(crate) use batch::read_published_entries;
 pub(crate) use send::{add_aliases, check_group_id, deduplication};
 
 define_actions! {
