@@ -278,6 +278,9 @@ features! {
     Forgetting = 11,
     /// A new object keeps the kind and the traits that its creator declares, and its rules follow from them.
     Declarations = 11,
+    /// Kafka: the record of an unfinished change names the settings that it writes, and the bindings of a
+    /// deleted topic wait in records.
+    WholeTopics = 11,
     /// RabbitMQ: a dead-letter exchange passes on the private headers of other protocols, and all gateways
     /// know the header with a message's first origin.
     CarriedHeaders = 11,

@@ -92,7 +92,7 @@ impl Topics {
                 return Ok(());
             }
             let mut pending = PendingSettings::between(&before, &row, spared);
-            pending.is_unstored = !self.features.has(Feature::Declarations);
+            pending.is_unstored = !self.features.has(Feature::WholeTopics);
             row.pending = Some(pending);
             if let Some(version) = self.put_row(name, &row, version).await? {
                 return self.finish_change(name, row, version).await;

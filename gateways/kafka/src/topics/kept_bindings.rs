@@ -43,7 +43,7 @@ impl Topics {
         for (name, Reader { kind, annotations }) in readers {
             let reason = match kind {
                 ReaderKind::Subscription(_) => "it is a subscription".to_owned(),
-                _ if !self.features.has(Feature::Declarations) => "the feature level is too low".to_owned(),
+                _ if !self.features.has(Feature::WholeTopics) => "the feature level is too low".to_owned(),
                 ReaderKind::Binding { target, conditions } => {
                     let annotations = Coverage::WholeTopic.added_to(annotations);
                     let topic = topic.to_owned();
@@ -94,7 +94,7 @@ impl Topics {
     }
 
     async fn kept_bindings(&self, topic: &str) -> Result<Vec<KeptBinding>, Error> {
-        if self.features.has(Feature::Declarations) {
+        if self.features.has(Feature::WholeTopics) {
             KeptBinding::list(&self.own, Some(topic)).await
         } else {
             Ok(Vec::new())
