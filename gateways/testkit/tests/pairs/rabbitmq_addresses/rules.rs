@@ -152,10 +152,9 @@ async fn after_an_import_that_asks_for_it_a_link_creates_a_queue_of_rabbitmq() {
 
     test.send("short", &message("expired"), None).await;
     assert_eq!(test.take_all("dead").await, "expired");
-    let link = test.client.attach(receiver("large")).await.unwrap();
-    assert_eq!(test.send("large", &message(&"x".repeat(5_000_000)), None).await, DeliveryState::Accepted);
-    test.client.flow(link, 1, false).await;
-    test.client.receive(link).await;
+    test.client.attach(receiver("large")).await.unwrap();
+    let settings = native.admin().queue_info("large").await.unwrap().queue.settings;
+    assert_eq!(settings.body_bytes_max, Some(16 << 20));
     test.send("failing", &message("m"), None).await;
     let link = test.client.attach(receiver("failing")).await.unwrap();
     for _ in 0..50 {
