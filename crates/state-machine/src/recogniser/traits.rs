@@ -14,32 +14,32 @@ use crate::reply::LeaveReason;
 /// The traits of a queue, topic, subscription or binding. One without `declared` traits is recognised.
 #[must_use]
 pub fn traits_of(declared: Option<Traits>, kind: QueueKind, name: &str, settings: &QueueSettings) -> Traits {
-    // The manual of a release has promised these two to native programs, which declare nothing. The name of a
-    // dead-letter queue does not tell by itself, because any queue could have it before feature level 9.
-    // `ignore_groups` came with that level, and is fixed at creation.
-    let is_own_dead_letter_queue =
-        kind == QueueKind::Queue && settings.ignore_groups && name.ends_with(OWN_DEAD_LETTER_SUFFIX);
-    declared
-        .unwrap_or_else(|| recognise(kind, name, settings))
-        .with(Trait::CountsWholeBatches, settings.batch_by_group && settings.count_all_deliveries)
-        .with(Trait::OwnDeadLetterQueue, is_own_dead_letter_queue)
-}
-
-fn recognise(kind: QueueKind, name: &str, settings: &QueueSettings) -> Traits {
-    let is_topic = kind == QueueKind::Topic;
     let has_source = matches!(kind, QueueKind::Subscription | QueueKind::Binding);
     let retries_in_target = settings.count_all_deliveries
         && settings.ttl_retroactive
         && settings.dead_letter_on == LeaveReason::MaxDeliveries.bit()
         && has_source
         && is_standalone_name(name);
+    // The name does not tell by itself, because any queue could have it before feature level 9.
+    // `ignore_groups` came with that level, and is fixed at creation.
+    let is_own_dead_letter_queue =
+        kind == QueueKind::Queue && settings.ignore_groups && name.ends_with(OWN_DEAD_LETTER_SUFFIX);
+    // The manual of a release has promised these three to native programs, which declare nothing.
+    declared
+        .unwrap_or_else(|| recognise(kind, name, settings))
+        .with(Trait::RetriesInTarget, retries_in_target)
+        .with(Trait::CountsWholeBatches, settings.batch_by_group && settings.count_all_deliveries)
+        .with(Trait::OwnDeadLetterQueue, is_own_dead_letter_queue)
+}
+
+fn recognise(kind: QueueKind, name: &str, settings: &QueueSettings) -> Traits {
+    let is_topic = kind == QueueKind::Topic;
     let keeps_deferred =
         name.ends_with(OWN_DEAD_LETTER_SUFFIX) || settings.dead_letter.ends_with(OWN_DEAD_LETTER_SUFFIX);
     let feeds_by_name = name == TOPIC_TREE_NAME || name.ends_with(SNS_TOPIC_SUFFIX);
     let is_housekeeping = HOUSEKEEPING_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
         || (is_topic && name.starts_with(KAFKA_SHARE_PREFIX));
     Traits::default()
-        .with(Trait::RetriesInTarget, retries_in_target)
         .with(Trait::KeepsDeferred, keeps_deferred)
         .with(Trait::LimitsOnlyBytes, is_topic && is_partition_name(name))
         .with(Trait::FeedsByName, feeds_by_name)
@@ -106,8 +106,9 @@ mod tests {
         for (kind, name, settings, traits) in cases {
             let expected: Traits = traits.iter().copied().collect();
             assert_eq!(traits_of(None, kind, name, settings), expected, "{kind:?} {name}");
-            let is_documented =
-                |one: &Trait| matches!(one, Trait::CountsWholeBatches | Trait::OwnDeadLetterQueue);
+            let is_documented = |one: &Trait| {
+                matches!(one, Trait::RetriesInTarget | Trait::CountsWholeBatches | Trait::OwnDeadLetterQueue)
+            };
             let declared = Traits::from_iter([Trait::IgnoresCase]);
             let expected = expected.iter().filter(is_documented).chain(declared.iter()).collect();
             assert_eq!(traits_of(Some(declared), kind, name, settings), expected, "declared {kind:?} {name}");
