@@ -105,8 +105,8 @@ registry! {
     /// Headers with which a sender controls how nodes order a message.
     priority reserves ["phalanx-"] {
         /// The message's priority, a space, and the lower one by which queues order it, down to -9. Gateways
-        /// set it if their protocol's default priority is not 0. It takes effect from feature level 11, and only
-        /// while the message has the priority that it names.
+        /// set it if their protocol's default priority is not 0. It takes effect from feature level 11, and
+        /// only while the message has the priority that it names.
         EFFECTIVE = "phalanx-effective-priority",
     }
     /// Headers with which a sender controls the deduplication of a message that has a deduplication id. They

@@ -1,5 +1,5 @@
-//! Browses a queue in the order of its effective priorities. A peek goes by sequence, so there is one peek for
-//! each of them.
+//! Browses a queue in the order of its effective priorities. A peek goes by sequence, so there is one peek
+//! for each of them.
 
 use std::collections::BTreeSet;
 
@@ -28,8 +28,8 @@ pub async fn priority_bands(
     }
     let mut priorities: BTreeSet<i64> =
         info.priorities.iter().map(|waiting| waiting.priority.into()).collect();
-    // The queue shows each negative priority as a further 0, and does not report the priorities of the messages
-    // behind the first of a group.
+    // The queue shows each negative priority as a further 0, and does not report the priorities of the
+    // messages behind the first of a group.
     let has_unknown = priorities.len() < info.priorities.len() || info.groups > 0;
     let mut next = has_unknown.then_some(from_sequence);
     while let Some(from_sequence) = next {

@@ -1,7 +1,7 @@
 //! `DLQ` and `ExpiryQueue`, which the installer of Artemis sets up for all queues (ADR 0098).
 //!
-//! A queue has one dead-letter target, so that is a topic with two subscriptions. Each forwards to whatever has
-//! its name, and keeps its messages while that is full or missing.
+//! A queue has one dead-letter target, so that is a topic with two subscriptions. Each forwards to whatever
+//! has its name, and keeps its messages while that is full or missing.
 
 use phalanx_client::headers::dead_letter::REASON;
 use phalanx_client::{

@@ -74,7 +74,7 @@ impl Amqp10Session {
             None => Receivers::Queues(Target::find_all(&self.session, &mut published, Instant::now()).await?),
         };
         if let (Address::OlderQueue(name), Receivers::Queues(targets)) = (address, &mut receivers) {
-            // RabbitMQ would not drop it for its `absolute-expiry-time`, nor for a priority that does not count.
+            // RabbitMQ would not drop it for its `absolute-expiry-time`, nor for a priority that it ignores.
             let has_ttl = published.properties.expiration.is_some_and(|digits| &digits[..] != b"0");
             message.ttl = message.ttl.filter(|_| has_ttl);
             targets.retain(|target| *target.queue == **name);

@@ -16,7 +16,7 @@ impl Scenario {
         self._running.0.client().await.unwrap()
     }
 
-    /// Removes the messages of a queue through the native API. Returns their bodies, with spaces between them.
+    /// Removes the messages of a queue through the native API. Returns their bodies, joined by spaces.
     async fn take_all(&self, queue: &str) -> String {
         let receiver = self.native().await.receiver(queue).auto_ack();
         let received = receiver.receive(100, Duration::from_secs(3)).await.unwrap();
