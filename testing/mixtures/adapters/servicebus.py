@@ -103,7 +103,7 @@ class ServiceBus(Adapter):
 
     def _send(self, name: str, body: str, **options: Any) -> None:
         if name not in self._senders:
-            self._senders[name] = getattr(self._client, f"get_{self.kind}_sender")(name, socket_timeout=CALL_S)
+            self._senders[name] = getattr(self._client, f"get_{self.kind}_sender")(name)
             self.cleanup.callback(self._senders[name].close)
         fields = self.fields(body)
         options["application_properties"] = {"count": fields.pop("count")}
@@ -119,7 +119,9 @@ class ServiceBus(Adapter):
                 (link.dead_letter_message if is_rejecting else link.complete_message)(message)
                 count = (message.application_properties or {}).get(b"count")
                 fields = {"message_id": message.message_id, "subject": message.subject, "count": count}
-                taken.append(Received(str(message), fields))
+                # A body is one AMQP value, or else a list of data sections.
+                body = message.body if isinstance(message.body, bytes) else b"".join(message.body)
+                taken.append(Received(body.decode(), fields))
             return taken
 
         return Receiver(take, link.close)
