@@ -48,8 +48,8 @@ enum Routing {
     Cycle,
     /// The copies for the allowed targets, and why another target is refused.
     Refused(Copies, ReplyError),
-    /// The dead letter waits until it has a target.
-    Later,
+    /// The dead letter waits until it has a target. The text says what is missing.
+    Later(&'static str),
 }
 
 /// Forwards whenever this gateway is the one that the transit queue delivers to.
@@ -136,8 +136,8 @@ impl Forwarder<'_> {
                         let next = self.to_move(delivery, Vec::new(), EndReason::Cycle);
                         moves.push_back(next);
                     }
-                    Ok(Routing::Later) => {
-                        self.note_failure(&delivery, "the dead-letter exchange leads to no queue");
+                    Ok(Routing::Later(why)) => {
+                        self.note_failure(&delivery, why);
                         self.waiting.push(delivery);
                     }
                     Err(error) => self.keep(delivery, &error, true, None).await,
@@ -185,6 +185,10 @@ impl Forwarder<'_> {
         let death = Death::of(stored).ok_or_else(|| precondition_failed("the message is no dead letter"))?;
         let records = &self.host.records;
         let rule = records.read().dead_letter_route(&death.queue).map(|newest| death.route(newest).clone());
+        // The copy of a native queue gets its route with the next declaration, which may be days away.
+        if rule.is_none() && self.host.queues.cached(&death.queue).await?.is_some() {
+            return Ok(Routing::Later("no client has declared the dead-letter exchange yet"));
+        }
         let rule = rule.ok_or_else(|| {
             precondition_failed(format!("queue '{}' has no dead-letter exchange", death.queue))
         })?;
@@ -242,7 +246,7 @@ impl Forwarder<'_> {
             return Ok(Routing::Refused(copies, error));
         }
         if copies.is_empty() && self.is_at_least_once(&death.queue, missing).await? {
-            return Ok(Routing::Later);
+            return Ok(Routing::Later("the dead-letter exchange leads to no queue"));
         }
         let is_cycle = copies.is_empty() && route.queues.iter().any(|name| death.is_cycle(name));
         Ok(if is_cycle { Routing::Cycle } else { Routing::To(copies) })

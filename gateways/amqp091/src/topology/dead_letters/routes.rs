@@ -56,6 +56,17 @@ impl DeadLetterRoutes {
             .cloned()
     }
 
+    /// Whether the queue's dead letters come to this gateway.
+    pub(in crate::topology) fn uses_transit_queue(&self, queue: &Queue) -> bool {
+        let target = queue.settings.dead_letter.as_ref();
+        target.is_some_and(|target| *target == transit_queue(transit_index(&queue.name)))
+    }
+
+    /// Whether this is a native queue that has the dead-letter exchange of a policy.
+    pub(in crate::topology) fn follows_policies(&self, queue: &Queue) -> bool {
+        self.uses_transit_queue(queue) && self.find(queue).is_some_and(|route| route.policies_of.is_some())
+    }
+
     /// Like [`Self::find`], with the version of whatever record has the route's key, or 0.
     pub(in crate::topology) fn find_with_version(&self, queue: &Queue) -> (Option<DeadLetterRoute>, u64) {
         // The version is read first, so that it is never newer than the route.
@@ -88,6 +99,9 @@ impl DeadLetterRoutes {
             declared_by,
             allowed: Vec::new(),
             queue_uid: queue.uid,
+            policies_of: (declared.own_dead_letter_exchange().is_none()
+                && DeclaredQueue::of(queue).is_none())
+            .then(|| declared.type_name().to_owned()),
             earlier,
         };
         self.records.put(&Entry::DeadLetterRoute(fit_into_record(route)), if_version).await

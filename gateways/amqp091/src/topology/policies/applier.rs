@@ -17,9 +17,9 @@ use crate::topology::upgrade::has_dormant_timeout;
 const ATTEMPTS_MAX: u32 = 8;
 
 pub(in crate::topology) struct PolicyApplier {
-    client: Client,
-    records: Arc<RecordStore>,
-    dead_letter_routes: Arc<DeadLetterRoutes>,
+    pub(super) client: Client,
+    pub(super) records: Arc<RecordStore>,
+    pub(super) dead_letter_routes: Arc<DeadLetterRoutes>,
     length_limits: Arc<LengthLimits>,
 }
 
@@ -63,7 +63,9 @@ impl PolicyApplier {
         has_ready_max: bool,
         has_zero_limits: bool,
     ) -> Result<bool> {
-        let Some(mut declared) = DeclaredQueue::of(queue) else { return Ok(true) };
+        let Some(mut declared) = DeclaredQueue::of(queue) else {
+            return Box::pin(self.follow_native(queue)).await;
+        };
         let definition = self.records.read().policies.definition(&queue.name, declared.is_quorum);
         let marked = self.records.read().policies.definition_since(
             &queue.name,

@@ -4,6 +4,7 @@
 
 mod applier;
 mod change;
+mod native_queues;
 mod set;
 
 use phalanx_client::{AccessAction, Queue};
@@ -15,6 +16,7 @@ use super::keys::{changes_queues, is_of_federation};
 use super::queues::DeclaredQueue;
 use super::records::{Entry, Policy, policy_key};
 pub(super) use applier::PolicyApplier;
+pub(super) use native_queues::DEAD_LETTER_KEYS;
 pub(super) use set::PolicySet;
 pub(crate) use set::PolicyTarget;
 use set::ROUTING_KEYS;
@@ -51,11 +53,17 @@ impl<'a> Policies<'a> {
     /// The names of those `queues` that a stored policy would change, had they been declared here. Their
     /// owners have not asked for its limits, which may delete messages.
     pub(crate) fn missed_queues<'q>(self, policy: &Policy, queues: &'q [Queue]) -> Vec<&'q str> {
-        if !policy.definition.keys().any(|key| changes_queues(key)) {
+        let keys = || policy.definition.keys().filter(|key| changes_queues(key));
+        if keys().next().is_none() {
             return Vec::new();
         }
-        let table = self.session.host.records.read();
+        let host = &self.session.host;
+        let only_routes = keys().all(|key| DEAD_LETTER_KEYS.contains(&key.as_str()));
         let is_missed = |queue: &&Queue| {
+            if only_routes && host.dead_letter_routes.follows_policies(queue) {
+                return false;
+            }
+            let table = host.records.read();
             let found = table.policies.find(
                 &queue.name,
                 PolicyTarget::Queue { is_quorum: false },

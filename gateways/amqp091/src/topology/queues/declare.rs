@@ -191,6 +191,9 @@ impl Queues<'_> {
         }
         if let Some(current) = current {
             wanted.check_equivalent(object, &current)?;
+            if !Box::pin(self.check_overrides(&info.queue(), &current)).await? {
+                return Ok(None);
+            }
             self.complete_queue(&info.queue, current).await?;
         } else {
             Box::pin(self.check_is_no_topic(&info.queue.name)).await?;
@@ -276,7 +279,7 @@ impl Queues<'_> {
     }
 
     /// A dead-letter exchange takes messages out of the queue, and publishes them.
-    fn authorize_creation(self, name: &str, declared: &DeclaredQueue) -> Result<()> {
+    pub(super) fn authorize_creation(self, name: &str, declared: &DeclaredQueue) -> Result<()> {
         let host = &self.session.host;
         self.session.authorize_configure(host.queue(name), DECLARE, declared.is_temporary())?;
         let Some(exchange) = declared.own_dead_letter_exchange() else { return Ok(()) };

@@ -1,10 +1,12 @@
 //! Declares a queue that was created through another protocol: each argument takes effect or is refused.
 //!
 //! A native queue gets the settings that it lacks. It stays native, so that its operator's files still
-//! describe it, policies of RabbitMQ pass it by, and later declarations need not repeat the arguments.
+//! describe it, the limits of RabbitMQ's policies pass it by, and later declarations need not repeat the
+//! arguments.
 
 use phalanx_client::{Error, Extended, Queue, QueueInfo, ResourceKind};
 use phalanx_gateway::LogLimit;
+use phalanx_levels::Feature;
 use tokio::time::Instant;
 
 use super::requirements::{DEAD_LETTER_EXCHANGE, Fulfilment, Requirements, Unmet};
@@ -14,6 +16,7 @@ use crate::topology::arguments::Arguments;
 use crate::topology::dead_letters::store_grants;
 use crate::topology::errors::{Result, precondition_failed};
 use crate::topology::keys::changes_queues;
+use crate::topology::policies::DEAD_LETTER_KEYS;
 
 /// The arguments that would drop messages which were stored without them, or would not reach those.
 const NEEDS_EMPTY_QUEUE: [&str; 4] = ["x-message-ttl", "x-max-length", "x-max-length-bytes", "x-overflow"];
@@ -28,11 +31,18 @@ impl Queues<'_> {
         let host = &self.session.host;
         let queue = info.queue();
         host.records.sync_for(Instant::now()).await?;
+        if self.may_route_by_policy(info, wanted).await?
+            && !Box::pin(host.policy_applier.route_native(&queue, wanted.is_quorum)).await?
+        {
+            return Ok(false);
+        }
         self.warn_of_policy(&queue, wanted);
         if wanted.arguments.is_empty() && !wanted.auto_delete {
             return Ok(true);
         }
         let (route, route_version) = host.dead_letter_routes.find_with_version(&queue);
+        // The route of a policy that has ended is no obstacle.
+        let route = route.filter(|one| one.policies_of.is_none() || queue.settings.dead_letter.is_some());
         let wanted =
             &DeclaredQueue { set_at_level: host.length_limits.mark_for(&wanted.arguments), ..wanted.clone() };
         let implied = self.settings_with_marks(&queue.name, wanted, &Arguments::new());
@@ -76,6 +86,18 @@ impl Queues<'_> {
         }
     }
 
+    /// Whether a policy has a dead-letter exchange that the queue would get, had the caller created it.
+    async fn may_route_by_policy(self, info: &Extended<QueueInfo>, wanted: &DeclaredQueue) -> Result<bool> {
+        let host = &self.session.host;
+        let name = &info.queue.name;
+        let definition = host.records.read().policies.definition(name, wanted.is_quorum);
+        Ok(definition.contains_key("dead-letter-exchange")
+            && wanted.own_dead_letter_exchange().is_none()
+            && host.features.has(Feature::Declarations)
+            && self.check_may_change(info, wanted, &[DEAD_LETTER_EXCHANGE]).is_ok()
+            && host.client.admin().kind_of(name).await? == ResourceKind::Queue)
+    }
+
     fn check_may_change(
         self,
         info: &Extended<QueueInfo>,
@@ -115,7 +137,9 @@ impl Queues<'_> {
     fn warn_of_policy(self, queue: &Queue, wanted: &DeclaredQueue) {
         static LOG_LIMIT: LogLimit = LogLimit::new();
         let definition = self.session.host.records.read().policies.definition(&queue.name, wanted.is_quorum);
-        if definition.keys().any(|key| changes_queues(key))
+        let is_routed = self.session.host.dead_letter_routes.follows_policies(queue);
+        let has_effect = |key: &str| is_routed && DEAD_LETTER_KEYS.contains(&key);
+        if definition.keys().any(|key| changes_queues(key) && !has_effect(key))
             && let Some(silent) = LOG_LIMIT.admit()
         {
             tracing::warn!(

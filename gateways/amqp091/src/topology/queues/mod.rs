@@ -7,6 +7,7 @@ mod delayed_retry;
 mod exclusive;
 mod foreign;
 mod length_limit;
+mod overridden;
 mod purge;
 mod quota;
 mod requirements;

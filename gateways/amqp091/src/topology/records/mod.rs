@@ -100,6 +100,9 @@ pub(super) struct DeadLetterRoute {
     /// Dead letters name their queue by this.
     #[serde(default)]
     pub(super) queue_uid: u64,
+    /// For a native queue whose route follows the policies: the type of queue that they are looked up for.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) policies_of: Option<String>,
     /// The routes of deleted queues of this name, newest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) earlier: Vec<DeadLetterRoute>,
@@ -177,6 +180,7 @@ mod tests {
             include_str!("../../../tests/golden/records.txt"),
             include_str!("../../../tests/golden/records-10.txt"),
             include_str!("../../../tests/golden/records-10-grants.txt"),
+            include_str!("../../../tests/golden/records-11.txt"),
         ];
         for line in files.into_iter().flat_map(str::lines) {
             let (key, value) = line.split_once(' ').unwrap();

@@ -167,3 +167,96 @@ async fn a_policy_leaves_the_queue_of_another_protocol_alone_and_says_so() {
         assert_eq!(fixture.settings("q").await.ttl, None);
     }
 }
+
+fn policy_to_queue(target: &str) -> Value {
+    json!({"dead-letter-exchange": "", "dead-letter-routing-key": target})
+}
+
+/// Sends a message to `q`, rejects it, and asserts that it arrives in `target`.
+async fn assert_rejected_reach(fixture: &Fixture, target: &str) {
+    fixture.client.send("q", ["m"]).await.unwrap();
+    fixture.next("q").await.unwrap().reject().await.unwrap();
+    fixture.next(target).await.expect(target).ack().await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_declared_native_queue_follows_the_dead_letter_exchange_of_policies() {
+    let fixture = with_native(QueueSettings::default()).await;
+    let before = fixture.settings("q").await;
+    for name in ["dead", "later"] {
+        fixture.queue(name, json!({})).await;
+    }
+    let policy = fixture.policy(policy_to_queue("dead")).await;
+    assert_eq!(fixture.settings("q").await, before, "no client has declared it");
+    fixture.queue("q", json!({})).await;
+    assert_rejected_reach(&fixture, "dead").await;
+    let queues = fixture.one.queues().list().await.unwrap();
+    assert!(fixture.one.policies().missed_queues(&policy, &queues).is_empty());
+
+    let mut definition = policy_to_queue("later");
+    definition["max-length"] = json!(0);
+    definition["overflow"] = json!("reject-publish");
+    let policy = fixture.policy(definition).await;
+    assert_eq!(fixture.one.policies().missed_queues(&policy, &queues), ["q"]);
+    assert_eq!(fixture.settings("q").await.extra, before.extra);
+    fixture.policy(policy_to_queue("later")).await;
+    assert_rejected_reach(&fixture, "later").await;
+
+    fixture.policy(json!({"ha-mode": "all"})).await;
+    assert_eq!(fixture.settings("q").await, before);
+    fixture.queue("q", to_queue("dead")).await;
+    fixture.policy(policy_to_queue("later")).await;
+    sleep(SWEPT).await;
+    assert_rejected_reach(&fixture, "dead").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_policy_replaces_no_native_target_and_gets_what_declared_limits_evict() {
+    let fixture = Fixture::start().await;
+    fixture.queue("dead", json!({})).await;
+    fixture.policy(policy_to_queue("dead")).await;
+    let admin = fixture.client.admin();
+    admin.create_queue("q", QueueSettings::default()).await.unwrap();
+    let own = QueueSettings { dead_letter: Some("q".into()), ..QueueSettings::default() };
+    let version = admin.create_queue("own", own).await.unwrap().version;
+    fixture.queue("own", json!({})).await;
+    assert_eq!(admin.queue_info("own").await.unwrap().queue.version, version);
+    fixture.queue("q", json!({"x-max-length": 1})).await;
+    fixture.client.send("q", ["evicted", "kept"]).await.unwrap();
+    assert_eq!(fixture.next("dead").await.unwrap().message().body, "evicted");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_declaration_restores_a_removed_dead_letter_target_and_keeps_other_overrides() {
+    let fixture = Fixture::start().await;
+    for name in ["dead", "other"] {
+        fixture.queue(name, json!({})).await;
+    }
+    fixture.queue("q", to_queue("dead")).await;
+    for (target, reached) in [(None, "dead"), (Some("other"), "other")] {
+        let mut settings = fixture.settings("q").await;
+        settings.dead_letter = target.map(Into::into);
+        fixture.client.admin().extended().update_queue("q", settings, None, None).await.unwrap();
+        fixture.queue("q", to_queue("dead")).await;
+        assert_rejected_reach(&fixture, reached).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_dead_letters_of_a_copy_wait_for_the_next_declaration() {
+    let fixture = Fixture::start().await;
+    fixture.queue("dead", json!({})).await;
+    // This one has the transit queue forwarded.
+    let index = super::super::dead_letters::transit_index;
+    let neighbour = (0..).map(|number| format!("n{number}")).find(|name| index(name) == index("q")).unwrap();
+    fixture.queue(&neighbour, to_queue("dead")).await;
+    let dead_letter = fixture.settings(&neighbour).await.base.dead_letter;
+    let copy = QueueSettings { dead_letter, ..QueueSettings::default() };
+    fixture.client.admin().create_queue("q", copy).await.unwrap();
+    fixture.client.send("q", ["m"]).await.unwrap();
+    fixture.next("q").await.unwrap().reject().await.unwrap();
+    sleep(Duration::from_secs(600)).await;
+    fixture.queue("q", to_queue("dead")).await;
+    sleep(Duration::from_secs(200)).await;
+    assert_eq!(fixture.next("dead").await.unwrap().message().body, "m");
+}
