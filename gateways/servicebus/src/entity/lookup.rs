@@ -11,6 +11,7 @@ use ring::aead::LessSafeKey;
 
 use super::dead_letter::{self};
 use super::definition::NAME_BYTES_MAX;
+use super::spellings::{HeldSpellings, held_spellings};
 use super::{EngineSettings, Entity, EntityKind, Properties, spelled};
 use crate::address::{Address, EntityPath};
 use crate::{Condition, Error, Scope};
@@ -31,6 +32,7 @@ pub(crate) struct Entities {
     /// Resolved entities, keyed by namespace and address.
     resolved: LookupCache<(Arc<str>, Address), Resolved>,
     pub(super) sealing_key: KeyCache<LessSafeKey>,
+    pub(super) held_spellings: HeldSpellings,
 }
 
 impl Default for Entities {
@@ -41,7 +43,7 @@ impl Default for Entities {
             Err(_) => Retention::KeepEarlier,
         };
         let resolved = LookupCache::new(ENTRIES_MAX, AGE_MAX, retention).counting_age_from_response();
-        Self { resolved, sealing_key: key_cache() }
+        Self { resolved, sealing_key: key_cache(), held_spellings: held_spellings() }
     }
 }
 

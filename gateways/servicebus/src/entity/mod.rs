@@ -9,6 +9,7 @@ pub(crate) mod duration;
 mod lookup;
 mod properties;
 mod settings;
+mod spellings;
 mod table;
 mod targets;
 #[cfg(test)]

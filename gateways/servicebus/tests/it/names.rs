@@ -7,7 +7,7 @@ use phalanx_gateway_servicebus::ServiceBusGateway;
 use phalanx_levels::LEVEL;
 
 use crate::administration::{call, update};
-use crate::support::{Fixture, entry, receiver};
+use crate::support::{Fixture, entry, receiver, sender};
 
 fn assert_taken<T: std::fmt::Debug>(created: Result<T, Error>) {
     let is_taken =
@@ -66,4 +66,21 @@ async fn an_older_pair_keeps_both_objects_in_use_and_is_named_in_the_preview() {
     let step = LevelStep { from: LEVEL - 1, to: LEVEL };
     let notes = ServiceBusGateway::preview_upgrade(fixture.native.clone(), step).await.unwrap();
     assert!(notes.len() == 1 && notes[0].text.contains("'Orders'"), "{notes:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_link_under_another_spelling_holds_that_and_leaves_the_queue_as_it_is() {
+    let fixture = Fixture::start().await;
+    let admin = fixture.native.admin();
+    let mut client = fixture.connect().await;
+    for (name, link) in [("jobs", receiver("Jobs")), ("mails", sender("MAILS")), ("exact", receiver("exact"))]
+    {
+        let version = admin.create_queue(name, QueueSettings::default()).await.unwrap().version;
+        client.attach(link).await.unwrap();
+        assert_eq!(admin.queue_info(name).await.unwrap().queue.version, version);
+    }
+    for name in ["Jobs", "MAILS"] {
+        assert_taken(admin.create_queue(name, QueueSettings::default()).await);
+    }
+    admin.create_queue("Exact", QueueSettings::default()).await.unwrap();
 }
