@@ -231,6 +231,7 @@ impl Translator {
             return Ok(None);
         }
         books.uid = self.new_uid(books.uid)?;
+        books.declared_traits.take_if(|_| !Feature::Declarations.is_in(self.level));
         Ok(Some(RestoredRow { key: rows::deleted_books_key(books.uid), value: books.encode_to_vec().into() }))
     }
 
@@ -341,6 +342,8 @@ impl Translator {
         }
         // Older nodes keep no books. They open again after the upgrade.
         row.books.take_if(|_| !Feature::Books.is_in(self.level));
+        // It has declared no trait, and is recognised like any object that is created at this level.
+        row.declared_traits.take_if(|_| !Feature::Declarations.is_in(self.level));
         if row.draining_since_ms != 0 && !Feature::FinishedTransfers.is_in(self.level) {
             return Err(LoadError(format!(
                 "the messages that are leaving the deleted queue {:?} need feature level \

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use phalanx_client::{
     Annotations, BackupOptions, Client, Declaration, Error, Extended, QueueSettings, TopicSettings, Trait,
 };
@@ -98,5 +99,26 @@ async fn an_unknown_trait_or_an_overlong_kind_is_refused_by_name() {
     let admin = client.admin().declaring(Declaration::new("line", &"k".repeat(65), []));
     let refusal = admin.create_queue("q", QueueSettings::default()).await.unwrap_err();
     assert!(matches!(refusal, Error::Invalid { .. }) && refusal.to_string().contains("declaration.kind"));
+    cluster.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_restore_below_their_level_stores_no_declarations_and_refuses_traits() {
+    let (mut cluster, client) = start_at(LEVEL).await;
+    client.admin().create_queue("plain", QueueSettings::default()).await.unwrap();
+    let plain = back_up(&client, BackupOptions::default()).await;
+    let admin = client.admin().declaring(Declaration::new("line", "queue", [Trait::IgnoresPriority]));
+    admin.create_queue("q", QueueSettings::default()).await.unwrap();
+    let with_trait = back_up(&client, BackupOptions::default()).await;
+    cluster.stop_all().await;
+
+    let (mut cluster, client) = start_at(Feature::Declarations.level() - 1).await;
+    let admin = client.admin();
+    let chunks = futures::stream::iter([Ok(Bytes::from(with_trait))]);
+    let refusal = admin.restore_backup_with(chunks, BackupOptions::default()).await.unwrap_err();
+    assert!(refusal.to_string().contains("declare need feature level 11"), "{refusal}");
+    restore(&client, &plain, BackupOptions::default()).await;
+    assert_eq!(declaration_of(&client, "plain").await, Declaration::recognised());
+    client.send("plain", ["m"]).await.unwrap();
     cluster.stop_all().await;
 }

@@ -189,6 +189,11 @@ impl Catalog {
         if !Feature::FinishedTransfers.is_in(self.level()) {
             entry.draining = 0;
         }
+        if !Feature::Declarations.is_in(self.level()) {
+            entry.declaration = None;
+            entry.was_entity = false;
+            entry.stands_in_for_partition = false;
+        }
         entry.is_balanced &= Feature::LiveMoves.is_in(self.level());
         entry.annotations = with_own_memory(&entry.annotations);
         entry

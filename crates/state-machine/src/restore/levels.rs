@@ -20,6 +20,7 @@ type UsesFeature = fn(Table, &Bytes) -> Result<bool, LoadError>;
 /// Each feature, and its name in an error.
 const FEATURES: &[(Feature, &str, UsesFeature)] = &[
     (Feature::EffectivePriorities, "negative priorities", has_negative_priorities),
+    (Feature::Declarations, "the traits that gateways declare", has_declared_traits),
     (Feature::GroupModes, "group modes and ordered acks", needs_group_modes_level),
     (Feature::Ends, "fixed expiries, retroactive settings and dead letters at a receive", needs_ends_level),
     (Feature::MessageLimits, "high priorities, large states and header changes", needs_message_limits_level),
@@ -72,6 +73,10 @@ fn needs_ends_level(table: Table, value: &Bytes) -> Result<bool, LoadError> {
         }
         _ => false,
     })
+}
+
+fn has_declared_traits(table: Table, value: &Bytes) -> Result<bool, LoadError> {
+    Ok(table == Table::Queue && decode::<QueueRow>(value, "queue row")?.declared_traits.unwrap_or(0) != 0)
 }
 
 fn has_negative_priorities(table: Table, value: &Bytes) -> Result<bool, LoadError> {
