@@ -5,6 +5,7 @@
 //! for use in products.
 
 use bytes::Bytes;
+use phalanx_levels::LEVEL;
 use phalanx_proto::encoded::EncodedSendRequest;
 use phalanx_proto::v1;
 use phalanx_state_machine::command::NewMessage;
@@ -32,7 +33,7 @@ pub fn client_request(data: &[u8]) -> bool {
         1 => v1::SendStreamRequest::decode(body).is_ok_and(|frame| {
             let mut batches = frame.batches.into_iter();
             batches.all(|batch| {
-                accept_encoded(batch.messages, "default/q", BODY_BYTES_MAX).is_ok_and(can_be_decoded)
+                accept_encoded(batch.messages, "default/q", BODY_BYTES_MAX, LEVEL).is_ok_and(can_be_decoded)
             })
         }),
         2 => v1::SettleRequest::decode(body).is_ok_and(|request| items_from_proto(&request.items).is_ok()),
@@ -46,10 +47,10 @@ fn send_request(body: Bytes) -> bool {
     let Ok(mut request) = EncodedSendRequest::decode(body) else { return false };
     let decoded: Result<Vec<_>, _> = request.messages.iter().cloned().map(v1::Message::decode).collect();
     let scanned = check_encoded(&mut request.messages, "default/q")
-        .and_then(|()| store_checked(&request.messages, BODY_BYTES_MAX));
+        .and_then(|()| store_checked(&request.messages, BODY_BYTES_MAX, LEVEL));
     let Ok(scanned) = scanned else { return false };
     let decoded = decoded.expect("the scan has accepted the messages");
-    let expected = check_messages(&decoded).and_then(|()| new_messages(&decoded, BODY_BYTES_MAX));
+    let expected = check_messages(&decoded).and_then(|()| new_messages(&decoded, BODY_BYTES_MAX, LEVEL));
     let content =
         |mut message: NewMessage| (v1::Message::decode(std::mem::take(&mut message.payload)), message);
     let expected = expected.expect("the scan has checked the limits").into_iter().map(content);

@@ -336,6 +336,12 @@ impl MachineClock {
         self.memory_bytes_max.store(bytes, Ordering::Relaxed);
     }
 
+    /// The lowest feature level that the next log entry can have.
+    #[must_use]
+    pub fn level(&self) -> u32 {
+        self.level.batch_level()
+    }
+
     /// Builds the log entry for `commands`, stamped with the current time and feature level.
     #[must_use]
     pub fn batch(&self, commands: Vec<Command>) -> Batch {

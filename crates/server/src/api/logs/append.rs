@@ -80,7 +80,7 @@ pub(super) async fn serve(
         let mut append = Append { uid: local.uid, batches: Vec::with_capacity(batches.len()) };
         let mut rejections = Vec::with_capacity(batches.len());
         for batch in batches {
-            let accepted = batch_from_proto(batch, topic_path, shares_frame);
+            let accepted = batch_from_proto(batch, topic_path, shares_frame, local.replica.clock.level());
             rejections.push(accepted.map(|batch| append.batches.push(batch)).err());
         }
         let command = Command::from(CommandKind::Append(append));
@@ -121,6 +121,7 @@ fn batch_from_proto(
     batch: &v1::AppendBatch,
     topic_path: &str,
     shares_frame: bool,
+    level: u32,
 ) -> Result<AppendBatch, Status> {
     let request = convert::optional_id("request_id", &batch.request_id)?;
     if request.is_some() && batch.producer.is_some() {
@@ -133,7 +134,7 @@ fn batch_from_proto(
     // The topic's limit on bodies can change, so only record the size here, and let the state machine check
     // it.
     let mut largest_body_bytes = 0;
-    let messages = accept_each(encoded, topic_path, shares_frame, |_, body_bytes| {
+    let messages = accept_each(encoded, topic_path, shares_frame, level, |_, body_bytes| {
         largest_body_bytes = largest_body_bytes.max(body_bytes as u64);
         Ok(())
     })?;

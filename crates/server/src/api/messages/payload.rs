@@ -8,6 +8,9 @@
 //! - A unary send uses [`check_encoded`] before routing, and [`store_checked`] on the leader.
 //! - Streams and appends use [`accept_encoded`] or [`accept_each`], which do both steps in one pass.
 //! - Decoded messages, as in transactions, use [`check_messages`] and [`new_messages`].
+//!
+//! Their `level` is the feature level of the entry that will store the messages. Below that of effective
+//! priorities, the header counts for nothing, as on an older node.
 
 use std::fmt;
 
@@ -114,14 +117,14 @@ fn check_older_limits(position: usize, encoded: &Bytes) -> Result<(), Status> {
 ///
 /// # Errors
 /// `INVALID_ARGUMENT`.
-pub fn store_checked(messages: &[Bytes], body_bytes_max: u64) -> Result<Vec<NewMessage>, Status> {
+pub fn store_checked(messages: &[Bytes], body_bytes_max: u64, level: u32) -> Result<Vec<NewMessage>, Status> {
     let mut buffer = BytesMut::with_capacity(messages.iter().map(Bytes::len).sum());
     let mut stored = Vec::with_capacity(messages.len());
     for (position, encoded) in messages.iter().enumerate() {
         let view = view_of(encoded)?;
         check_body(position, view.fields.body.len(), body_bytes_max)?;
         buffer.extend_from_slice(encoded);
-        stored.push(new_message(&view.fields, priority_of_view(&view), buffer.split().freeze()));
+        stored.push(new_message(&view.fields, priority_of_view(&view, level), buffer.split().freeze()));
     }
     Ok(stored)
 }
@@ -281,9 +284,10 @@ pub fn accept_encoded(
     messages: Vec<Bytes>,
     queue_path: &str,
     body_bytes_max: u64,
+    level: u32,
 ) -> Result<Vec<NewMessage>, Status> {
     check_batch(messages.len(), BATCH_MESSAGES_MAX, messages.iter().map(Bytes::len).sum())?;
-    accept_each(messages, queue_path, false, |position, body_bytes| {
+    accept_each(messages, queue_path, false, level, |position, body_bytes| {
         check_body(position, body_bytes, body_bytes_max)
     })
 }
@@ -301,6 +305,7 @@ pub fn accept_each(
     messages: Vec<Bytes>,
     queue_path: &str,
     shares_frame: bool,
+    level: u32,
     mut check_body: impl FnMut(usize, usize) -> Result<(), Status>,
 ) -> Result<Vec<NewMessage>, Status> {
     let copied_bytes = if shares_frame { 0 } else { messages.iter().map(Bytes::len).sum() };
@@ -316,7 +321,7 @@ pub fn accept_each(
             buffer.extend_from_slice(encoded);
             buffer.split().freeze()
         };
-        accepted.push(new_message(&view.fields, priority_of_view(&view), payload));
+        accepted.push(new_message(&view.fields, priority_of_view(&view, level), payload));
     }
     Ok(accepted)
 }
@@ -326,19 +331,28 @@ pub fn accept_each(
 ///
 /// # Errors
 /// `INVALID_ARGUMENT`.
-pub fn new_messages(messages: &[v1::Message], body_bytes_max: u64) -> Result<Vec<NewMessage>, Status> {
+pub fn new_messages(
+    messages: &[v1::Message],
+    body_bytes_max: u64,
+    level: u32,
+) -> Result<Vec<NewMessage>, Status> {
     for (position, message) in messages.iter().enumerate() {
         check_body(position, message.body.len(), body_bytes_max)?;
     }
     let mut buffer = BytesMut::with_capacity(messages.iter().map(v1::Message::encoded_len).sum());
     let encoded = messages.iter().map(|message| {
         message.encode_raw(&mut buffer);
-        new_message(&message.into(), effective_priority(message), buffer.split().freeze())
+        let heeds_header = Feature::EffectivePriorities.is_in(level);
+        let priority = if heeds_header { effective_priority(message) } else { message.priority };
+        new_message(&message.into(), priority, buffer.split().freeze())
     });
     Ok(encoded.collect())
 }
 
-fn priority_of_view(view: &MessageView<'_>) -> u32 {
+fn priority_of_view(view: &MessageView<'_>, level: u32) -> u32 {
+    if !Feature::EffectivePriorities.is_in(level) {
+        return view.fields.priority;
+    }
     let header = view.headers().find(|(name, _)| *name == priority::HEADER.as_bytes());
     priority::of_message(view.fields.priority, header.map(|(_, value)| value))
 }

@@ -181,14 +181,20 @@ impl SendSession {
 
     /// Validates the batches of a frame, and submits them in order.
     async fn handle_frame(&mut self, frame: v1::SendStreamRequest) {
+        let level = self.local.replica.clock.level();
         for batch in frame.batches {
             let messages = match batch.number {
                 0 => Err(status::invalid("batches.number", "must be at least 1")),
-                _ => accept_encoded(batch.messages, &self.queue_path, self.local.settings.body_bytes_max)
-                    .and_then(|messages| {
-                        check_large_headers(&self.state, messages.iter().map(|message| &message.payload))?;
-                        super::parts::accept(&self.queue_path, &self.local.settings, messages)
-                    }),
+                _ => accept_encoded(
+                    batch.messages,
+                    &self.queue_path,
+                    self.local.settings.body_bytes_max,
+                    level,
+                )
+                .and_then(|messages| {
+                    check_large_headers(&self.state, messages.iter().map(|message| &message.payload))?;
+                    super::parts::accept(&self.queue_path, &self.local.settings, messages)
+                }),
             };
             let mut send = Send {
                 uid: self.local.uid,

@@ -141,7 +141,8 @@ impl Queues for AdminApi {
     ) -> Result<Response<v1::PutScheduleResponse>, Status> {
         let call =
             self.admit(request, &authorize::PUT_SCHEDULE, |asked| queue(&asked.namespace, &asked.queue))?;
-        let put = |uid| schedules::put_command(&call.request, uid);
+        let level = catalog_reader::known_level(call.state).unwrap_or(0);
+        let put = |uid| schedules::put_command(&call.request, uid, level);
         call.change_queue(&call.request.queue, ExpectedQueue::Any, put, expect_done).await
     }
 

@@ -31,11 +31,12 @@ pub(in crate::api) fn check_schedule(request: &v1::PutScheduleRequest) -> Result
 pub(in crate::api) fn put_command(
     request: &v1::PutScheduleRequest,
     uid: QueueUid,
+    level: u32,
 ) -> Result<CommandKind, Status> {
     check_schedule(request)?;
     let schedule = request.schedule.clone().unwrap_or_default();
     let message = v1::Message { deduplication_id: String::new(), ..schedule.message.unwrap_or_default() };
-    let message = new_messages(&[message], u64::MAX).map(|mut messages| messages.remove(0));
+    let message = new_messages(&[message], u64::MAX, level).map(|mut messages| messages.remove(0));
     Ok(CommandKind::PutSchedule(PutSchedule {
         uid,
         name: schedule.name,

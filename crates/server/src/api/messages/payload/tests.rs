@@ -1,3 +1,4 @@
+use phalanx_levels::LEVEL;
 use phalanx_proto::checksum;
 use phalanx_state_machine::reply::Payload;
 
@@ -27,7 +28,7 @@ fn batch_over_its_bytes_is_refused_unless_it_is_one_message() {
     assert!(check_messages(&[half.clone(), half]).is_err());
     let big = v1::Message { body: vec![0; BATCH_BYTES_MAX].into(), ..v1::Message::default() };
     assert!(check_messages(std::slice::from_ref(&big)).is_ok());
-    assert!(new_messages(&[big], 1024).is_err());
+    assert!(new_messages(&[big], 1024, LEVEL).is_err());
 }
 
 #[test]
@@ -64,14 +65,14 @@ fn message_comes_out_as_it_went_in() {
         deduplication_id: "d".to_owned(),
         ..v1::Message::default()
     };
-    let kept = new_messages(&[message.clone(), message.clone()], 4).unwrap();
+    let kept = new_messages(&[message.clone(), message.clone()], 4, LEVEL).unwrap();
     assert_eq!(kept[1].group, message.group);
     assert_eq!(v1::Message::decode(kept[1].payload.clone()).unwrap(), message);
 }
 
 #[test]
 fn what_a_message_says_of_its_time_and_priority_reaches_the_machine() {
-    let terms = |message: v1::Message| new_messages(&[message], 0).unwrap()[0].options.clone();
+    let terms = |message: v1::Message| new_messages(&[message], 0, LEVEL).unwrap()[0].options.clone();
     assert_eq!(terms(v1::Message::default()), None);
     let timed = v1::Message { delay_ms: Some(0), deliver_at_ms: 7, ttl_ms: 8, ..v1::Message::default() };
     let expected =
@@ -86,7 +87,7 @@ fn encoded_message_is_kept_byte_for_byte_unless_there_is_more_in_it_than_was_che
     let message = v1::Message { body: Bytes::from_static(b"body"), ..v1::Message::default() };
     let encoded = Bytes::from(message.encode_to_vec());
     let take = |encoded: &Bytes| {
-        accept_encoded(vec![encoded.clone()], "default/q", 4).map(|kept| kept[0].payload.clone())
+        accept_encoded(vec![encoded.clone()], "default/q", 4, LEVEL).map(|kept| kept[0].payload.clone())
     };
     assert_eq!(take(&encoded).unwrap(), encoded);
     // Field 100, of varint type, is unknown to the schema.
@@ -98,7 +99,7 @@ fn encoded_message_is_kept_byte_for_byte_unless_there_is_more_in_it_than_was_che
     assert_eq!(take(&[with("1"), with("2")].concat().into()).unwrap(), with("2"));
     let mut unary = [more];
     check_encoded(&mut unary, "default/q").unwrap();
-    assert_eq!(store_checked(&unary, 4).unwrap()[0].payload, encoded);
+    assert_eq!(store_checked(&unary, 4, LEVEL).unwrap()[0].payload, encoded);
     assert!(take(&encoded.slice(..3)).unwrap_err().message().starts_with("messages[0]: "));
     let long = v1::Message { body: vec![0; 5].into(), ..v1::Message::default() };
     let refusal = take(&long.encode_to_vec().into()).unwrap_err();
@@ -109,7 +110,8 @@ fn encoded_message_is_kept_byte_for_byte_unless_there_is_more_in_it_than_was_che
 fn a_payload_shares_its_frame_only_when_asked_to() {
     let encoded = Bytes::from(v1::Message { body: "body".into(), ..Default::default() }.encode_to_vec());
     for shares_frame in [false, true] {
-        let kept = accept_each(vec![encoded.clone()], "default/t", shares_frame, |_, _| Ok(())).unwrap();
+        let kept =
+            accept_each(vec![encoded.clone()], "default/t", shares_frame, LEVEL, |_, _| Ok(())).unwrap();
         assert_eq!(kept[0].payload, encoded);
         assert_eq!(std::ptr::eq(kept[0].payload.as_ptr(), encoded.as_ptr()), shares_frame);
     }
@@ -122,7 +124,7 @@ fn s13_a_message_that_was_changed_or_meant_for_another_queue_is_refused() {
     let whole = v1::Message { body, checksum: sum, sent_to: "shop/orders".into(), ..v1::Message::default() };
     let send = |message: &v1::Message, to: &str| {
         let said = verify_checksums(std::slice::from_ref(message), || to.to_owned());
-        let streamed = accept_encoded(vec![message.encode_to_vec().into()], to, 100).map(drop);
+        let streamed = accept_encoded(vec![message.encode_to_vec().into()], to, 100, LEVEL).map(drop);
         assert_eq!(said.as_ref().map_err(Status::message), streamed.as_ref().map_err(Status::message));
         said.map_err(|error| error.message().to_owned())
     };
@@ -151,4 +153,21 @@ fn empty_message_is_there_for_clients_that_read_it_as_a_field() {
     let encoded = delivery_to_proto(delivery, Bytes::new(), 1, WallClock::default()).encode_to_vec();
     // Field 7, with 0 bytes.
     assert!(encoded.windows(2).any(|pair| pair == [7 << 3 | 2, 0]), "{encoded:?}");
+}
+
+#[test]
+fn the_header_lowers_a_priority_only_from_its_feature_level() {
+    let headers = [(priority::HEADER.to_owned(), Bytes::from("3 -1"))].into_iter().collect();
+    let messages = [v1::Message { priority: 3, headers, ..v1::Message::default() }];
+    let encoded = vec![Bytes::from(messages[0].encode_to_vec())];
+    let first = Feature::EffectivePriorities.level();
+    for (level, expected) in [(first - 1, 3), (first, -1)] {
+        for accepted in [
+            new_messages(&messages, 0, level),
+            store_checked(&encoded, 0, level),
+            accept_encoded(encoded.clone(), "default/q", 0, level),
+        ] {
+            assert_eq!(accepted.unwrap()[0].options.as_ref().unwrap().priority.cast_signed(), expected);
+        }
+    }
 }
