@@ -43,7 +43,9 @@ impl Amqp10Session {
             return self.gateway.replies.send(publisher, requester, publication, (&message).into());
         }
         message.priority = Target::first_priority(targets);
-        Target::push_all(targets, (publisher, &self.sender), &publication, &[(&message).into()].into());
+        let is_general = matches!(address, Address::ForeignQueue(_) | Address::OlderQueue(_));
+        let sender = if is_general { &self.general_sender } else { &self.sender };
+        Target::push_all(targets, (publisher, sender), &publication, &[(&message).into()].into());
     }
 
     pub(super) async fn copies(

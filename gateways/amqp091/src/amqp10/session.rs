@@ -26,11 +26,13 @@ pub(super) struct Amqp10Session {
     pub(super) gateway: Arc<GatewayState>,
     pub(super) session: Session,
     pub(super) sender: Arc<Sender>,
+    /// Sends to the queues for which RabbitMQ's rules do not hold.
+    pub(super) general_sender: Arc<Sender>,
 }
 
 impl Amqp10Session {
     pub(super) fn new(gateway: Arc<GatewayState>, session: Session) -> Self {
-        Self { sender: session.sender(), gateway, session }
+        Self { sender: session.sender(), general_sender: session.general_sender(), gateway, session }
     }
 
     async fn require_queue(&self, address: &Address, name: &str, durable: bool) -> Result<(), ReplyError> {

@@ -15,10 +15,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use phalanx_client::Message;
+use phalanx_client::headers::amqp10::PRIORITY;
 use phalanx_client::headers::amqp091::TRAIL;
 use phalanx_client::headers::dead_letter::HISTORY;
 use phalanx_client::headers::sqs::TOPIC_MESSAGE_ID;
 use phalanx_gateway::Features;
+use phalanx_gateway_amqp10_kit::message::text_header;
 use phalanx_levels::Feature;
 
 use crate::codec::{FieldTable, FieldValue, Properties, SHORT_STRING_BYTES_MAX, routing_key};
@@ -236,13 +238,15 @@ fn implied_properties(message: &Message) -> Properties {
     let short = |text: &str| {
         (1..=SHORT_STRING_BYTES_MAX).contains(&text.len()).then(|| Bytes::copy_from_slice(text.as_bytes()))
     };
+    // AMQP 1.0 keeps the priority there if it counts less in the queue.
+    let sent = text_header(message, PRIORITY).and_then(|digits| digits.parse().ok());
     Properties {
         content_type: short(&message.content_type),
         correlation_id: short(&message.correlation_id),
         reply_to: short(&message.reply_to),
         headers: headers::to_table(message),
         delivery_mode: Some(PERSISTENT),
-        priority: u8::try_from(message.priority).ok().filter(|priority| *priority > 0),
+        priority: sent.or(u8::try_from(message.priority).ok()).filter(|priority| *priority > 0),
         ..Properties::default()
     }
 }

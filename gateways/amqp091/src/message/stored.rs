@@ -99,6 +99,14 @@ mod tests {
     }
 
     #[test]
+    fn a_priority_of_amqp_1_0_is_shown_as_it_was_sent_although_it_does_not_count() {
+        let mut message = Message::new("m").priority(9);
+        phalanx_gateway_amqp10_kit::message::jms::ignore_priority(&mut message);
+        assert!(!check(message.clone()));
+        assert_eq!(AmqpMessage::from_message(message, "q").properties.priority, Some(9));
+    }
+
+    #[test]
     fn a_published_message_is_not_decoded_and_no_change_of_it_is_missed() {
         let table = FieldTable(vec![
             ("n".into(), 5.into()),

@@ -92,8 +92,17 @@ impl Session {
 
     /// Publishes in the caller's name.
     pub(crate) fn sender(&self) -> Arc<Sender> {
+        self.new_sender().into()
+    }
+
+    /// A sender for the general rules of AMQP 1.0, by which a duplicate is neither refused nor a dead letter.
+    pub(crate) fn general_sender(&self) -> Arc<Sender> {
+        self.new_sender().accepting_duplicates().into()
+    }
+
+    fn new_sender(&self) -> Sender {
         let name = self.acting_caller().sender_name();
-        Sender::new(&self.client, name.as_deref()).on_overflow(self.refused_messages()).into()
+        Sender::new(&self.client, name.as_deref()).on_overflow(self.refused_messages())
     }
 
     /// Takes over the roles of the caller's new token. A new password changes nothing here.

@@ -214,6 +214,7 @@ async fn open_feed(
     let mut priority = consumer_priority(attach)?;
     if let Some(node) = &queue.rabbitmq
         && priority != 0
+        && node.follows_rabbitmq()
         && !node.session.ranks_receivers(&queue.name).await?
     {
         priority = 0;

@@ -43,7 +43,7 @@ impl Item {
     /// Whether the sender is told if this item is a duplicate. A deduplication id that the queue has derived
     /// does not count.
     pub(super) fn is_refused_as_duplicate(&self) -> bool {
-        self.entry.sender.overflow.is_some()
+        self.entry.sender.refuses_duplicates
             && self.copies().any(|copy| !copy.view().fields.deduplication_id.is_empty())
     }
 

@@ -12,6 +12,7 @@ pub struct Sender {
     pub(super) key: Arc<str>,
     pub(super) client_for: Box<dyn Fn(&str) -> Client + Send + Sync>,
     pub(super) overflow: Option<Box<dyn OverflowPolicy>>,
+    pub(super) refuses_duplicates: bool,
 }
 
 /// Decides where messages go when a full queue rejects them. With a policy, a message with a duplicate
@@ -59,13 +60,19 @@ impl Sender {
         client_for: impl Fn(&str) -> Client + Send + Sync + 'static,
     ) -> Self {
         let key = format!("{namespace}\n{}", name.unwrap_or_default()).into();
-        Self { key, client_for: Box::new(client_for), overflow: None }
+        Self { key, client_for: Box::new(client_for), overflow: None, refuses_duplicates: false }
     }
 
     /// Sets the overflow policy. All senders of the caller must have the same one.
     #[must_use]
     pub fn on_overflow(self, policy: impl OverflowPolicy + 'static) -> Self {
-        Self { overflow: Some(Box::new(policy)), ..self }
+        Self { overflow: Some(Box::new(policy)), refuses_duplicates: true, ..self }
+    }
+
+    /// Lets a duplicate count as stored, in spite of an overflow policy that was set before.
+    #[must_use]
+    pub fn accepting_duplicates(self) -> Self {
+        Self { refuses_duplicates: false, ..self }
     }
 
     /// The lane key. Messages to one queue from senders with equal keys stay in order.

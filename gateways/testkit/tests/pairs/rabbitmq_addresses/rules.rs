@@ -90,6 +90,27 @@ async fn an_older_queue_of_rabbitmq_keeps_the_harmless_rules_of_its_bare_name() 
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_older_queue_of_rabbitmq_accepts_a_duplicate_under_its_bare_name_and_makes_no_dead_letter() {
+    let mut test = Scenario::at_older_level().await;
+    let once = Message { application_properties: Map::new().with("_AMQ_DUPL_ID", "id"), ..message("once") };
+    for _ in 0..2 {
+        assert_eq!(test.send("work", &once, None).await, DeliveryState::Accepted);
+    }
+    assert_eq!([test.take_all("work").await, test.take_all("dead").await], ["once", ""]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_older_queue_of_rabbitmq_ranks_the_receivers_of_its_bare_name() {
+    let mut test = Scenario::at_older_level().await;
+    test.declare("/queues/single", Map::new().with("x-single-active-consumer", true)).await;
+    let properties = Map::new().with(Value::symbol("priority"), 5);
+    let link = test.client.attach(Attach { properties, ..receiver("single") }).await.unwrap();
+    test.client.drain(link, 1).await;
+    let info = test.native().await.admin().queue_info("single").await.unwrap();
+    assert_eq!(info.consumers[0].priority, 5);
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_priorities_of_a_queue_of_rabbitmq_hold_for_every_sender() {
     let mut test = Scenario::start().await;
     let native = test.native().await;
@@ -119,8 +140,8 @@ async fn a_queue_of_another_kind_keeps_its_rules_at_an_address_of_rabbitmq() {
     test.send("/queues/own", &with_priority("low", 3), None).await;
     let application_properties = Map::new().with("_AMQ_DUPL_ID", "id");
     for _ in 0..2 {
-        let application_properties = application_properties.clone();
-        test.send("/queues/own", &Message { application_properties, ..message("once") }, None).await;
+        let once = Message { application_properties: application_properties.clone(), ..message("once") };
+        assert_eq!(test.send("/queues/own", &once, None).await, DeliveryState::Accepted);
     }
     assert_eq!(test.take_all("own").await, "once low");
 
