@@ -62,10 +62,13 @@ pub async fn seek(request: &PageRequest) -> PageResult<Done> {
     if message_count(&request.admin.queue_info(queue).await?) > 0 {
         check_name_field(request, queue)?;
     }
-    let mut replay = ReplayCheck::new(&request.client, request.protocols(), Some(&place));
-    replay.check_seek(topic, own_name).await?;
+    let replay = ReplayCheck::new(&request.client, request.protocols(), Some(&place));
     let sequence = request.admin.seek_subscription(topic, own_name, place).await?;
-    let notice = html! { (name(queue)) " goes on at message " (thousands(sequence)) "." };
+    let warning = replay.warning_for_seek(topic, own_name).await;
+    let notice = html! {
+        (name(queue)) " goes on at message " (thousands(sequence)) "."
+        @if let Some(warning) = warning { " " (warning) "." }
+    };
     Ok(Done::new(notice, request.link_to("topic", topic)))
 }
 

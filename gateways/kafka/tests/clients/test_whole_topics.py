@@ -90,23 +90,24 @@ def test_a_binding_waits_visibly_for_its_deleted_topic(nodes):
     assert bound(nodes, "again") == []
 
 
-def test_packed_batches_are_not_replayed_into_a_queue(nodes):
+def test_a_replay_of_packed_batches_gets_a_warning(nodes):
     with_queue(nodes, "packed", 2)
     fill(nodes, "packed", 1)
     lines(nodes, "subscription create packed late")
     for command in [
         "binding create packed b --to packed-q --from earliest",
-        "binding create packed~1 b --to packed-q --from 1h",
+        "binding create packed~1 own --to packed-q --from 1h",
         "subscription create packed s --from earliest",
         "subscription create packed~1 s --standalone --from earliest",
         "subscription seek packed late earliest",
     ]:
         done = nodes.run(*command.split())
-        assert done.returncode == 1 and "packed Kafka batch at offset 0" in done.stderr, done
-    assert bound(nodes, "packed") == []
+        assert done.returncode == 0 and "packed Kafka batch at offset 0" in done.stderr, done
+    assert nodes.ask("queue", "info", "packed~1/late")["ready"] == 1
     fill(nodes, "packed", 0)
-    lines(nodes, "binding create packed~0 b --to packed-q --from earliest")
-    assert consumed(nodes, "packed-q") == "ab"
+    done = nodes.run(*"subscription create packed~0 first --from earliest".split())
+    assert (done.returncode, done.stderr) == (0, ""), done
+    assert consumed(nodes, "packed~0/first") == "ab"
 
 
 @pytest.mark.parametrize("command", ["subscribe {} --from earliest", "topic read {} --follow"])

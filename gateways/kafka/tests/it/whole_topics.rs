@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use phalanx_client::{Annotations, Conditions, Error, Peek, Place, QueueSettings, SubscriptionSettings};
+use phalanx_client::{Annotations, Conditions, Peek, Place, QueueSettings, SubscriptionSettings};
 use phalanx_gateway::objects::ObjectId;
 use phalanx_gateway::{Caller, Protocol, Protocols};
 use phalanx_gateway_kafka::KafkaGateway;
@@ -164,38 +164,21 @@ async fn a_binding_whose_target_was_deleted_keeps_no_topic_from_growing_or_retur
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_replay_is_refused_from_any_place_before_the_last_packed_batch() {
+async fn a_replay_gets_a_warning_from_any_place_before_the_last_packed_batch() {
     let (fixture, mut client) = Fixture::start(&[]).await;
     for values in [&["a", "b"][..], &["c"]] {
         client.produce(batch(values)).await.unwrap();
     }
     bind(&fixture, "b", &["t~0"], None).await;
     client.produce(batch(&["d", "e"])).await.unwrap();
-    for (place, is_refused) in [
+    for (place, is_warned) in [
         (Place::Earliest, true),
         (Place::Time(SystemTime::UNIX_EPOCH), true),
         (Place::Sequence(2), true),
         (Place::Sequence(3), false),
         (Place::Latest, false),
     ] {
-        let outcome = ReplayCheck::new(&fixture.native, PROTOCOLS, Some(&place)).check("t~0").await;
-        let says_why =
-            matches!(&outcome, Err(Error::Invalid { message }) if message.contains("packed Kafka batch"));
-        assert_eq!((says_why, outcome.is_err()), (is_refused, is_refused), "{place:?}");
+        let warning = ReplayCheck::new(&fixture.native, PROTOCOLS, Some(&place)).warning("t~0").await;
+        assert_eq!(warning.is_some_and(|text| text.contains("packed Kafka batch")), is_warned, "{place:?}");
     }
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_batch_that_arrives_after_the_check_of_a_replay_is_not_packed() {
-    let (fixture, mut client) = Fixture::start(&[]).await;
-    bind(&fixture, "b", &[], None).await;
-    let admin = fixture.native.admin();
-    let create = async {
-        client.produce(batch(&["early", "too"])).await.unwrap();
-        admin.create_binding("t~0", "b", "q", Conditions::default(), Some(Place::Earliest)).await
-    };
-    let mut replay = ReplayCheck::new(&fixture.native, PROTOCOLS, Some(&Place::Earliest));
-    Box::pin(replay.guard("t~0", create)).await.unwrap();
-    assert_eq!(carried(&fixture, &mut client, 0, "q").await, ["early", "too", "a", "b"]);
-    assert!(admin.list_subscriptions("t~0").await.unwrap().is_empty());
 }

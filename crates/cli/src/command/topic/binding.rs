@@ -7,7 +7,7 @@ use phalanx_operator::whole_topics::{Coverage, KeptBinding};
 use serde::Serialize;
 
 use super::partitioned::{
-    PartitionedTopic, annotations_to_create, annotations_to_widen, has_child, split_name,
+    PartitionedTopic, annotations_to_create, annotations_to_widen, has_child, note_replay, split_name,
 };
 use crate::annotations::{self, DeclaredAnnotations};
 use crate::args::{BindingCommand, CommonArgs, ConditionArgs, OutputFormat};
@@ -55,7 +55,7 @@ pub async fn run(mut command: BindingCommand, common: &CommonArgs) -> Outcome {
     let admin = client.admin();
     let topic = topic_of(&mut command).clone();
     let from = if let BindingCommand::Create { from, .. } = &command { from.as_ref() } else { None };
-    let mut replay = ReplayCheck::new(&client, PROTOCOLS, from);
+    let replay = ReplayCheck::new(&client, PROTOCOLS, from);
     let failure = admin.list_bindings(&topic).await.err().filter(|_| !topic.is_empty());
     let is_native = failure.is_none();
     let Some(mut whole) = PartitionedTopic::find_after(&admin, &topic, failure).await? else {
@@ -68,7 +68,7 @@ pub async fn run(mut command: BindingCommand, common: &CommonArgs) -> Outcome {
         }
         let is_new = matches!(command, BindingCommand::Create { .. });
         let coverage = (is_new && is_only_partition(&admin, &topic).await?).then_some(Coverage::OnePartition);
-        return run_in_topic(&client, command, coverage, &mut replay, common).await;
+        return run_in_topic(&client, command, coverage, &replay, common).await;
     };
     let existing = match &mut command {
         BindingCommand::List { topic } => {
@@ -78,9 +78,8 @@ pub async fn run(mut command: BindingCommand, common: &CommonArgs) -> Outcome {
             }
             return list(topic, &all, common.output);
         }
-        BindingCommand::Create { from, name, .. } => {
+        BindingCommand::Create { from, .. } => {
             whole.check_place(from.as_ref())?;
-            whole.check_replays(&admin, &mut replay, Some(name)).await?;
             None
         }
         BindingCommand::Delete { name, yes, .. } => {
@@ -93,7 +92,7 @@ pub async fn run(mut command: BindingCommand, common: &CommonArgs) -> Outcome {
     let run_in_partition = async |log: &str| {
         let mut command = command.clone();
         log.clone_into(topic_of(&mut command));
-        run_in_topic(&client, command, Some(Coverage::WholeTopic), &mut replay, common).await
+        run_in_topic(&client, command, Some(Coverage::WholeTopic), &replay, common).await
     };
     whole.for_each(&admin, existing.as_deref(), run_in_partition).await
 }
@@ -149,7 +148,7 @@ async fn run_in_topic(
     client: &Client,
     command: BindingCommand,
     coverage: Option<Coverage>,
-    replay: &mut ReplayCheck,
+    replay: &ReplayCheck,
     common: &CommonArgs,
 ) -> Outcome {
     let admin = client.admin();
@@ -163,8 +162,11 @@ async fn run_in_topic(
             let existing = existing.as_ref().map(|one| &one.annotations);
             let annotations = annotations_to_create(annotations.for_new(), coverage, existing);
             let replays = from.is_some() && !has_child(&admin, &topic, Some(&name)).await?;
-            let create = admin.create_binding_with(&topic, &name, &to, conditions, from, annotations);
-            let mut made = if replays { replay.guard(&topic, create).await? } else { create.await? };
+            let mut made =
+                admin.create_binding_with(&topic, &name, &to, conditions, from, annotations).await?;
+            if replays {
+                note_replay(replay.warning(&topic).await);
+            }
             if let wider @ Some(_) = annotations_to_widen(coverage, &made.annotations) {
                 made = admin
                     .update_binding_with(&topic, &name, made.conditions, wider, Some(made.version))

@@ -8,7 +8,6 @@ use phalanx_client::{Admin, Annotations, Error, Place};
 use phalanx_gateway::PART_MARK;
 use phalanx_gateway::objects::{Role, Section, Stored};
 use phalanx_host::PROTOCOLS;
-use phalanx_operator::replay_check::ReplayCheck;
 use phalanx_operator::whole_topics::Coverage;
 
 use crate::args::CommonArgs;
@@ -83,24 +82,6 @@ impl PartitionedTopic {
             Some(Place::Sequence(_)) => Err(self.needs_partition("each has its own sequences")),
             _ => Ok(()),
         }
-    }
-
-    /// Fails if a replay would meet packed batches in a partition that lacks the binding or subscription
-    /// `new`. Call it before the first partition is changed.
-    pub(super) async fn check_replays(
-        &self,
-        admin: &Admin,
-        check: &mut ReplayCheck,
-        new: Option<&str>,
-    ) -> Outcome {
-        for (_, log) in &self.partitions {
-            if let Err(error) = check.check(log).await
-                && !has_child(admin, log, new).await?
-            {
-                return Err(error.into());
-            }
-        }
-        Ok(())
     }
 
     /// Runs `step` on each partition, and continues after a failure.
@@ -188,6 +169,13 @@ pub(super) async fn has_child(admin: &Admin, topic: &str, name: Option<&str>) ->
     match admin.kind_of(&format!("{topic}/{name}")).await {
         Err(Error::QueueNotFound { .. } | Error::Invalid { .. } | Error::Denied { .. }) => Ok(false),
         found => found.map(|_| true),
+    }
+}
+
+/// Prints what a check of a replay has found.
+pub(super) fn note_replay(warning: Option<String>) {
+    if let Some(warning) = warning {
+        output::note(&format!("phalanx: {warning}"));
     }
 }
 

@@ -10,7 +10,9 @@ use phalanx_operator::replay_check::ReplayCheck;
 use phalanx_operator::whole_topics::Coverage;
 use serde::Serialize;
 
-use super::partitioned::{PartitionedTopic, annotations_to_create, annotations_to_widen, has_child};
+use super::partitioned::{
+    PartitionedTopic, annotations_to_create, annotations_to_widen, has_child, note_replay,
+};
 use crate::annotations::DeclaredAnnotations;
 use crate::args::{CommonArgs, OutputFormat, StandaloneArgs, SubscriptionCommand};
 use crate::command::queue::confirm;
@@ -83,10 +85,10 @@ pub async fn subscription(mut command: SubscriptionCommand, common: &CommonArgs)
         }
         _ => None,
     };
-    let mut replay = ReplayCheck::new(&topic_client, PROTOCOLS, place);
+    let replay = ReplayCheck::new(&topic_client, PROTOCOLS, place);
     let topic = topic_of(&mut command).clone();
     let Some(mut whole) = PartitionedTopic::find_unless_native(&topic_client.admin(), &topic).await? else {
-        return run_in_topic(&client, command, None, &mut replay, common).await;
+        return run_in_topic(&client, command, None, &replay, common).await;
     };
     let existing = match &mut command {
         SubscriptionCommand::List { .. } => {
@@ -100,14 +102,12 @@ pub async fn subscription(mut command: SubscriptionCommand, common: &CommonArgs)
         | SubscriptionCommand::Seek { backlog_of: Some(_), .. } => {
             return Err(whole.needs_partition("a subscription reads only one"));
         }
-        SubscriptionCommand::Create { from, name, .. } => {
+        SubscriptionCommand::Create { from, .. } => {
             whole.check_place(from.as_ref())?;
-            whole.check_replays(&admin, &mut replay, Some(name)).await?;
             None
         }
         SubscriptionCommand::Seek { place, name, .. } => {
             whole.check_place(place.as_ref())?;
-            whole.check_replays(&admin, &mut replay, None).await?;
             Some(name.clone())
         }
         SubscriptionCommand::Delete { name, yes, .. } => {
@@ -125,7 +125,7 @@ pub async fn subscription(mut command: SubscriptionCommand, common: &CommonArgs)
     let run_in_partition = async |log: &str| {
         let mut command = command.clone();
         log.clone_into(topic_of(&mut command));
-        run_in_topic(&client, command, Some(Coverage::WholeTopic), &mut replay, common).await
+        run_in_topic(&client, command, Some(Coverage::WholeTopic), &replay, common).await
     };
     whole.for_each(&admin, existing.as_deref(), run_in_partition).await
 }
@@ -146,7 +146,7 @@ async fn run_in_topic(
     client: &Client,
     command: SubscriptionCommand,
     coverage: Option<Coverage>,
-    replay: &mut ReplayCheck,
+    replay: &ReplayCheck,
     common: &CommonArgs,
 ) -> Outcome {
     let admin = client.admin();
@@ -180,8 +180,9 @@ async fn run_in_topic(
         SubscriptionCommand::Seek { topic, name, place, backlog_of } => {
             let sequence = match place {
                 Some(place) => {
-                    replay.check_seek(&topic, &name).await?;
-                    admin.seek_subscription(&topic, &name, place).await?
+                    let sequence = admin.seek_subscription(&topic, &name, place).await?;
+                    note_replay(replay.warning_for_seek(&topic, &name).await);
+                    sequence
                 }
                 None => admin.seek_to_backlog_of(&topic, &name, &backlog_of.unwrap_or_default()).await?,
             };
@@ -224,7 +225,7 @@ async fn create(
     (topic, name): (&str, &str),
     NewSubscription { from, settings, annotations, coverage }: NewSubscription,
     args: StandaloneArgs,
-    replay: &mut ReplayCheck,
+    replay: &ReplayCheck,
 ) -> Result<SubscriptionJson, Failure> {
     let parent = if args.standalone { "" } else { topic };
     let replays = from.is_some() && !has_child(admin, parent, Some(name)).await?;
@@ -232,12 +233,11 @@ async fn create(
         let source = TopicName::new(args.topic_namespace.unwrap_or_default(), topic);
         let start = args.backlog_of.map(SubscriptionStart::BacklogOf).or(from.map(SubscriptionStart::At));
         let start = start.unwrap_or(SubscriptionStart::Latest);
-        let create = admin.create_standalone_subscription(name, &source, settings, start, annotations);
-        return Ok(standalone_json(if replays {
-            replay.guard(topic, create).await?
-        } else {
-            create.await?
-        }));
+        let made = admin.create_standalone_subscription(name, &source, settings, start, annotations).await?;
+        if replays {
+            note_replay(replay.warning(topic).await);
+        }
+        return Ok(standalone_json(made));
     }
     let existing = match coverage {
         Some(_) => admin.list_subscriptions(topic).await?.into_iter().find(|one| one.name == name),
@@ -245,9 +245,11 @@ async fn create(
     };
     let annotations =
         annotations_to_create(annotations, coverage, existing.as_ref().map(|one| &one.annotations));
-    let create = admin.extended().create_subscription(topic, name, settings, from, annotations);
-    let made = if replays { replay.guard(topic, create).await } else { create.await };
+    let made = admin.extended().create_subscription(topic, name, settings, from, annotations).await;
     let mut made = made.map_err(with_create_hint("topic", topic))?;
+    if replays {
+        note_replay(replay.warning(topic).await);
+    }
     if let wider @ Some(_) = annotations_to_widen(coverage, &made.annotations) {
         made = admin
             .extended()
