@@ -18,7 +18,7 @@ use crate::parts::PartInfo;
 /// Adding fields to structs such as [`QueueSettings`] would break existing code, so newer settings are in
 /// [`extra`](Self::extra). The value dereferences to `T`. [`Admin::extended`] provides the calls that take
 /// and return it.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Extended<T: Extensible> {
     /// The value that the methods of [`Admin`] take and return.
@@ -32,6 +32,19 @@ pub struct Extended<T: Extensible> {
     /// What the object is, if this describes one.
     declaration: Declaration,
 }
+
+/// Leaves out the declaration, because programs compare what they have read with values that they have built.
+impl<T: Extensible + PartialEq> PartialEq for Extended<T> {
+    fn eq(&self, other: &Self) -> bool {
+        let Self { base, extra, policy_extras, parts, declaration: _ } = self;
+        *base == other.base
+            && *extra == other.extra
+            && *policy_extras == other.policy_extras
+            && *parts == other.parts
+    }
+}
+
+impl<T: Extensible + Eq> Eq for Extended<T> {}
 
 /// A type that can be [`Extended`]. Other crates cannot implement it.
 pub trait Extensible: sealed::Sealed {
@@ -207,4 +220,17 @@ has_settings!(Topic => TopicSettings);
 
 pub(super) fn bases<T: Extensible>(all: Vec<Extended<T>>) -> Vec<T> {
     all.into_iter().map(|one| one.base).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_was_read_equals_a_value_that_was_built_from_the_same_settings() {
+        let read = Queue::from_wire(v1::Queue::default());
+        assert!(read.declaration().is_recognised);
+        assert_eq!(read, Extended::new(read.base.clone(), read.extra.clone()));
+        assert_eq!(read.settings(), read.map(|queue| queue.settings));
+    }
 }

@@ -167,6 +167,7 @@ impl Queues for Node {
             kind: "queue".into(),
             feature_level: 0,
             parts: 0,
+            declaration: None,
         }))
     }
 
