@@ -199,3 +199,19 @@ amqp:
     shell.run(&format!("queue create unmarked --dead-letter {}", super::text(target))).ok();
     assert!(shell.run("export").err().contains("routes the dead letters of unmarked"));
 }
+
+#[test]
+fn a_file_keeps_the_dead_letter_exchange_that_a_client_has_given_its_queue() {
+    let dir = tempdir().unwrap();
+    let dev = Dev::start(dir.path(), "--nodes 1 --gateways amqp");
+    let shell = &dev.shell;
+    let routed = "amqp: {queue: [{name: routed, arguments: {x-dead-letter-exchange: amq.fanout}}]}";
+    shell.run_with_input("apply -f -", routed).ok();
+    let target = &shell.json("queue info routed")["settings"]["dead_letter"];
+    shell.run(&format!("queue create work --dead-letter {}", super::text(target))).ok();
+    let applied = shell.run_with_input("apply -f -", "queue: [{name: work, length_max: 7}]");
+    assert!(applied.err().contains("the dead-letter target of work"), "{}", applied.err());
+    applied.ok();
+    let settings = &shell.json("queue info work")["settings"];
+    assert_eq!((&settings["dead_letter"], &settings["length_max"]), (target, &json!(7)));
+}
