@@ -1,7 +1,7 @@
 //! Keeps a new object from taking the spelling under which clients use the queue of another protocol.
 //!
-//! The catalog reserves all spellings of a queue that has a dead-letter queue of this gateway (ADR 0097). That
-//! is created here without becoming the queue's target, so the queue keeps its owner's rules.
+//! The catalog reserves all spellings of a queue that has a dead-letter queue of this gateway (ADR 0097).
+//! That is created here without becoming the queue's target, so the queue keeps its owner's rules.
 
 use std::time::Duration;
 

@@ -291,7 +291,7 @@ fn keep_routed_dead_letters(file: &mut ResourceFile, current: &ResourceFile, of_
     }
     if let Some(names) = export::some_of(kept) {
         note(&format!(
-            "kept, since a client has declared it: the dead-letter target of {} (`phalanx queue update` removes it)",
+            "kept, since a client has declared it: the dead-letter target of {} (`queue update` removes it)",
             escape_line(&names)
         ));
     }

@@ -1,8 +1,8 @@
 //! Gives the dead-letter exchange of a policy to a native queue that a client has declared. The policy would
 //! apply had that client started first, and the client rejects messages in that belief.
 //!
-//! The exchange gets only what the queue would otherwise drop, so this deletes nothing. The queue's route says
-//! that it follows the policies, and outlasts them for the dead letters that are on their way.
+//! The exchange gets only what the queue would otherwise drop, so this deletes nothing. The queue's route
+//! says that it follows the policies, and outlasts them for the dead letters that are on their way.
 
 use phalanx_client::DeadLetterReason::{self, Expired, Overflow, Rejected};
 use phalanx_client::{Error, Extended, Queue};

@@ -1,7 +1,7 @@
 //! Declares a queue of this gateway again, after somebody has changed its native settings.
 //!
-//! Their values stay, as those of an operator policy do in RabbitMQ. But a queue that has lost its dead-letter
-//! target gets it back, because the client would reject messages into nothing.
+//! Their values stay, as those of an operator policy do in RabbitMQ. But a queue that has lost its
+//! dead-letter target gets it back, because the client would reject messages into nothing.
 
 use std::time::Duration;
 
