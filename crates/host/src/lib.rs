@@ -15,7 +15,6 @@ mod error;
 mod features;
 #[cfg(debug_assertions)]
 #[doc(hidden)]
-#[path = "../../../testing/decoders/inside/host.rs"]
 pub mod fuzzing;
 pub mod kubernetes;
 mod logging;

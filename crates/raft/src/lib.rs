@@ -19,7 +19,6 @@ mod error;
 mod failover;
 #[cfg(debug_assertions)]
 #[doc(hidden)]
-#[path = "../../../testing/decoders/inside/raft.rs"]
 pub mod fuzzing;
 mod group;
 mod groups;

@@ -19,7 +19,6 @@ pub mod auth;
 pub mod control;
 #[cfg(debug_assertions)]
 #[doc(hidden)]
-#[path = "../../../testing/decoders/inside/server.rs"]
 pub mod fuzzing;
 pub mod health;
 pub mod identity;

@@ -11,7 +11,6 @@ pub mod fail_point;
 mod format;
 #[cfg(debug_assertions)]
 #[doc(hidden)]
-#[path = "../../../testing/decoders/inside/storage.rs"]
 pub mod fuzzing;
 mod keyspace;
 pub mod wal;

@@ -27,7 +27,6 @@ mod error;
 mod events;
 #[cfg(debug_assertions)]
 #[doc(hidden)]
-#[path = "../../../testing/decoders/inside/amqp091.rs"]
 pub mod fuzzing;
 mod gateway;
 mod inspect;

@@ -17,7 +17,6 @@ mod declarations;
 mod errors;
 #[cfg(debug_assertions)]
 #[doc(hidden)]
-#[path = "../../../testing/decoders/inside/ibmmq.rs"]
 pub mod fuzzing;
 mod import;
 mod inspect;

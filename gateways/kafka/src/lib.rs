@@ -33,7 +33,6 @@ mod error;
 mod fetch_sessions;
 #[cfg(debug_assertions)]
 #[doc(hidden)]
-#[path = "../../../testing/decoders/inside/kafka.rs"]
 pub mod fuzzing;
 mod gateway;
 mod group_configs;

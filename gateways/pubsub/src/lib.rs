@@ -27,7 +27,6 @@ mod fields;
 mod filter;
 #[cfg(debug_assertions)]
 #[doc(hidden)]
-#[path = "../../../testing/decoders/inside/pubsub.rs"]
 pub mod fuzzing;
 mod grpc;
 mod http2;

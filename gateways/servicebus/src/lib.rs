@@ -29,7 +29,6 @@ mod entity;
 mod errors;
 #[cfg(debug_assertions)]
 #[doc(hidden)]
-#[path = "../../../testing/decoders/inside/servicebus.rs"]
 pub mod fuzzing;
 mod health;
 mod inspect;

@@ -26,7 +26,6 @@ mod declarations;
 mod effect;
 #[cfg(debug_assertions)]
 #[doc(hidden)]
-#[path = "../../../testing/decoders/inside/sqs.rs"]
 pub mod fuzzing;
 mod gateway;
 mod inspect;

@@ -4,9 +4,9 @@
 //! For tests only. `tests/it` calls the targets with mutated and absurd bytes on the stable toolchain; the
 //! programs in `fuzz/` pass the same functions to a fuzzer.
 //!
-//! The check of a private decoder is in the folder `inside/`. The decoder's crate compiles that file as its
-//! module `fuzzing`, but only with debug assertions, so no release has it. A Cargo feature would do the same,
-//! but then the demo and the tests would no longer share one build.
+//! The check of a private decoder is the module `fuzzing` of the decoder's crate. It is compiled only with
+//! debug assertions, so no release has it. A Cargo feature would do the same, but then the demo and the tests
+//! would no longer share one build.
 #![cfg(debug_assertions)]
 #![deny(missing_docs)]
 

@@ -18,7 +18,6 @@ mod damage;
 mod engine;
 mod frame;
 #[cfg(debug_assertions)]
-#[path = "../../../../testing/decoders/inside/storage_checkpoint.rs"]
 pub(crate) mod fuzzing;
 mod garbage;
 mod install;

@@ -29,7 +29,6 @@ mod commit;
 mod committer;
 mod full;
 #[cfg(debug_assertions)]
-#[path = "../../../../testing/decoders/inside/storage_wal.rs"]
 pub(crate) mod fuzzing;
 mod head;
 mod index;
