@@ -24,23 +24,24 @@ pub fn traits_of(declared: Option<Traits>, kind: QueueKind, name: &str, settings
     // `ignore_groups` came with that level, and is fixed at creation.
     let is_own_dead_letter_queue =
         kind == QueueKind::Queue && settings.ignore_groups && name.ends_with(OWN_DEAD_LETTER_SUFFIX);
-    // The manual of a release has promised these three to native programs, which declare nothing.
+    // Service Bus also gives such a target to the native queues and subscriptions that its clients use.
+    let keeps_deferred =
+        name.ends_with(OWN_DEAD_LETTER_SUFFIX) || settings.dead_letter.ends_with(OWN_DEAD_LETTER_SUFFIX);
+    // Releases have promised these four to native objects, which declare nothing.
     declared
-        .unwrap_or_else(|| recognise(kind, name, settings))
+        .unwrap_or_else(|| recognise(kind, name))
+        .with(Trait::KeepsDeferred, keeps_deferred)
         .with(Trait::RetriesInTarget, retries_in_target)
         .with(Trait::CountsWholeBatches, settings.batch_by_group && settings.count_all_deliveries)
         .with(Trait::OwnDeadLetterQueue, is_own_dead_letter_queue)
 }
 
-fn recognise(kind: QueueKind, name: &str, settings: &QueueSettings) -> Traits {
+fn recognise(kind: QueueKind, name: &str) -> Traits {
     let is_topic = kind == QueueKind::Topic;
-    let keeps_deferred =
-        name.ends_with(OWN_DEAD_LETTER_SUFFIX) || settings.dead_letter.ends_with(OWN_DEAD_LETTER_SUFFIX);
     let feeds_by_name = name == TOPIC_TREE_NAME || name.ends_with(SNS_TOPIC_SUFFIX);
     let is_housekeeping = HOUSEKEEPING_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
         || (is_topic && name.starts_with(KAFKA_SHARE_PREFIX));
     Traits::default()
-        .with(Trait::KeepsDeferred, keeps_deferred)
         .with(Trait::LimitsOnlyBytes, is_topic && is_partition_name(name))
         .with(Trait::FeedsByName, feeds_by_name)
         .with(Trait::Successor, name.starts_with(SNS_SUCCESSOR_PREFIX))
@@ -107,7 +108,13 @@ mod tests {
             let expected: Traits = traits.iter().copied().collect();
             assert_eq!(traits_of(None, kind, name, settings), expected, "{kind:?} {name}");
             let is_documented = |one: &Trait| {
-                matches!(one, Trait::RetriesInTarget | Trait::CountsWholeBatches | Trait::OwnDeadLetterQueue)
+                matches!(
+                    one,
+                    Trait::RetriesInTarget
+                        | Trait::KeepsDeferred
+                        | Trait::CountsWholeBatches
+                        | Trait::OwnDeadLetterQueue
+                )
             };
             let declared = Traits::from_iter([Trait::IgnoresCase]);
             let expected = expected.iter().filter(is_documented).chain(declared.iter()).collect();

@@ -151,13 +151,13 @@ fn an_older_object_is_copied_with_its_traits_by_a_file_that_releases_can_read() 
     shell.run("cluster upgrade --yes").ok();
     assert_eq!(copy(shell, ""), before);
     assert!(declaration(shell, "copy", "plain").is_native());
-    // Its trait follows from its settings, so a native copy has it too.
-    assert!(declaration(shell, "copy", "/retried").is_native());
-    for name in ["metrics~1", "orders", "orders/$deadletterqueue"] {
-        let original = declaration(shell, "default", name);
-        assert!(original.is_recognised && original.traits.iter().next().is_some(), "{name}");
-        assert_eq!(declaration(shell, "copy", name), original);
+    // Their traits follow from their settings, so a native copy has them too.
+    for name in ["/retried", "orders", "orders/$deadletterqueue"] {
+        assert!(declaration(shell, "copy", name).is_native(), "{name}");
     }
+    let original = declaration(shell, "default", "metrics~1");
+    assert!(original.is_recognised && original.traits.iter().next().is_some());
+    assert_eq!(declaration(shell, "copy", "metrics~1"), original);
 }
 
 #[test]
