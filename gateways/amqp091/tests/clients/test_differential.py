@@ -145,10 +145,14 @@ def test_a_permission_covers_a_transaction_of_amqp10(node):
 
 def test_an_imported_password_opens_only_addresses_of_rabbitmq_within_its_permission(node):
     bob = logged_in(node, "bob")
-    assert attempt(bob, Client.send, "a.c") == attempt(bob, Client.receiver, "a.c") == UNAUTHORIZED
+    # A bare name is one of them if RabbitMQ has declared its queue.
+    assert attempt(bob, Client.send, "a.c") == attempt(bob, Client.send, "/queues/a.c") == "ACCEPTED"
+    assert attempt(bob, Client.receiver, "a.c") == "attached"
+    assert attempt(bob, Client.receiver, "hidden") == UNAUTHORIZED
+    assert attempt(bob, Client.send, "missing") == attempt(bob, Client.receiver, "missing") == UNAUTHORIZED
     assert attempt(bob, Client.create_receiver, None, dynamic=True) == UNAUTHORIZED
     with Client(bob) as client:
-        assert client.send(None, address="a.c") == "REJECTED"
+        assert client.send(None, address="missing") == "REJECTED"
         assert client.manage("PUT", "/queues/other", {})[0] == 403
 
 
