@@ -36,6 +36,7 @@ macro_rules! features {
     };
 }
 
+pub mod added_settings;
 mod table;
 mod traits;
 

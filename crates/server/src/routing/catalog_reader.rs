@@ -118,6 +118,13 @@ pub fn check_settings_level(state: &NodeState, settings: &QueueSettings) -> Resu
     check_level(state, |catalog| catalog.check_settings_level(settings))
 }
 
+/// Whether `target` is the dead-letter target that a gateway has added to the queue, as far as this node knows.
+pub fn has_added_target(state: &NodeState, namespace: &str, queue: &str, target: &str) -> bool {
+    state.catalog().group.read(|machine| {
+        machine.catalog_state().is_some_and(|catalog| catalog.has_added_target(namespace, queue, target))
+    })
+}
+
 fn check_level(state: &NodeState, check: impl Fn(&Catalog) -> Result<(), Rejection>) -> Result<(), Status> {
     let checked = state.catalog().group.read(|machine| {
         let catalog = machine.catalog_state().filter(|catalog| catalog.cluster().is_some());

@@ -51,8 +51,9 @@ impl Catalog {
             return Err(Rejection::Moved);
         }
         if let Some(entry) = known {
+            let settings = self.with_added(entry, settings);
             check_existing(entry, command, neighbour.as_ref(), &settings, source.as_ref())?;
-            check_same_annotations(entry, annotations)?;
+            check_same_annotations(entry, &self.with_added_list(entry, annotations))?;
             let entry = entry.clone();
             return match neighbour {
                 Some(neighbour) => self.colocate(entry, neighbour.colocation_uid()),

@@ -9,6 +9,7 @@
 //! `confirmed_version <= version`.
 
 mod access;
+mod added_settings;
 mod annotations;
 mod arrivals;
 mod bindings;

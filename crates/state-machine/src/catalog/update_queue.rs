@@ -2,6 +2,7 @@
 
 use phalanx_levels::Feature;
 
+use super::annotations::check_annotations;
 use super::policies::ResolvedSettings;
 use super::{Catalog, QueueEntry, settings};
 use crate::command::{Annotations, QueueSettings, Source, UpdateQueue};
@@ -26,21 +27,14 @@ impl Catalog {
             return Err(Rejection::NotFound);
         }
         entry.check_is_no_part()?;
-        settings::check_kind(entry.kind(), &command.settings).map_err(Rejection::Invalid)?;
-        let is_of_policy = entry.own_settings.as_ref().is_some_and(|own| own.dead_letter.is_empty())
-            && command.settings.dead_letter == entry.settings.dead_letter;
-        let wanted = if is_of_policy {
-            self.check_target_has_no_parts(&entry.namespace, &command.settings.forward_to, "forward_to")?;
-            let dead_letter_uid = entry.settings.dead_letter_uid;
-            let forward_to_uid = self.forward_target(&entry.namespace, &command.settings.forward_to);
-            QueueSettings { dead_letter_uid, forward_to_uid, ..command.settings.clone() }
-        } else {
-            self.with_dead_letter(
-                (&entry.namespace, &entry.name, entry.source.as_ref().map(|source| source.topic)),
-                command.settings.clone(),
-                Some(&entry.settings),
-            )?
-        };
+        let with_added = self.update_with_added(entry, &command.settings, annotations);
+        let sent = with_added.as_ref().map_or(&command.settings, |(settings, _)| settings);
+        let annotations = with_added.as_ref().map(|(_, annotations)| annotations).or(annotations);
+        if let Some((_, annotations)) = &with_added {
+            check_annotations(annotations).map_err(Rejection::Invalid)?;
+        }
+        settings::check_kind(entry.kind(), sent).map_err(Rejection::Invalid)?;
+        let wanted = self.with_target_uids(entry, sent)?;
         let ResolvedSettings { settings, own_settings: own, policies } =
             self.policies_for(entry.kind(), &entry.namespace).resolve_replaced(entry, &wanted);
         settings::check_kind(entry.kind(), &settings).map_err(Rejection::Invalid)?;
@@ -89,6 +83,20 @@ impl Catalog {
             }
         }
         Ok(Reply::Queue(Box::new(after)))
+    }
+
+    /// The settings of an update, with the uids of their targets.
+    fn with_target_uids(&self, entry: &QueueEntry, sent: &QueueSettings) -> Result<QueueSettings, Rejection> {
+        let is_of_policy = entry.own_settings.as_ref().is_some_and(|own| own.dead_letter.is_empty())
+            && sent.dead_letter == entry.settings.dead_letter;
+        if is_of_policy {
+            self.check_target_has_no_parts(&entry.namespace, &sent.forward_to, "forward_to")?;
+            let dead_letter_uid = entry.settings.dead_letter_uid;
+            let forward_to_uid = self.forward_target(&entry.namespace, &sent.forward_to);
+            return Ok(QueueSettings { dead_letter_uid, forward_to_uid, ..sent.clone() });
+        }
+        let topic = entry.source.as_ref().map(|source| source.topic);
+        self.with_dead_letter((&entry.namespace, &entry.name, topic), sent.clone(), Some(&entry.settings))
     }
 
     /// Changes settings that no policy has given, in a new version. Skips a deleted queue.

@@ -84,12 +84,17 @@ impl Amqp10Session {
             targets.iter_mut().for_each(|target| target.keep_options_of(message));
             return Ok(receivers);
         }
-        let Message { ttl, delay, deliver_at, .. } = *message;
+        let ttl = message.ttl;
+        let delay = message.delay;
+        let deliver_at = message.deliver_at;
         let group = message.group.clone();
         amqp10::mark_routed(message, published)?;
         if let (Address::ForeignQueue(name), Receivers::Queues(targets)) = (address, &mut receivers) {
             // RabbitMQ ignores these, but the queue is not one of its own.
-            (message.ttl, message.delay, message.deliver_at, message.group) = (ttl, delay, deliver_at, group);
+            message.ttl = ttl;
+            message.delay = delay;
+            message.deliver_at = deliver_at;
+            message.group = group;
             for target in targets.iter_mut().filter(|target| *target.queue == **name) {
                 target.keep_options_of(message);
             }

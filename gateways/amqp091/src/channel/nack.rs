@@ -16,6 +16,7 @@ use super::consumer_set::Credit;
 use super::settle::{Disposition, Origin, Unacked, unknown_tag};
 use super::{Channel, not_implemented};
 use crate::error::ReplyError;
+use crate::topology::Session;
 
 /// When its [`LastNacks`] has this many queues, a channel waits for their steps and clears it.
 const QUEUES_MAX: usize = 256;
@@ -101,6 +102,7 @@ impl Channel {
                     Box::pin(retries::give_back(client, &queue, holder, &returns)).await;
                 }
             }
+            let disposition = park_if_needed(&self.connection.session, &queue, disposition).await;
             self.last_nacks.insert(queue, consumer_id);
             self.nack_together(of_consumer, disposition);
         }
@@ -193,7 +195,9 @@ impl Channel {
                 let settlement = match disposition {
                     Disposition::Requeue if is_uncounted => delivery.release(),
                     Disposition::Requeue => delivery.nack(delay),
-                    Disposition::Ack | Disposition::Reject => disposition.apply(*delivery),
+                    Disposition::Ack | Disposition::Reject | Disposition::Park => {
+                        disposition.apply(*delivery)
+                    }
                 };
                 self.receivers.settled(tag, Some(settlement));
             }
@@ -234,6 +238,12 @@ impl Channel {
             .retry_delay(&unacked.queue, unacked.retry?, is_failure, earlier_failures)
             .filter(|delay| !delay.is_zero())
     }
+}
+
+pub(super) async fn park_if_needed(session: &Session, queue: &str, wanted: Disposition) -> Disposition {
+    let is_parked =
+        wanted == Disposition::Reject && Box::pin(session.queues().must_park_rejected(queue)).await;
+    if is_parked { Disposition::Park } else { wanted }
 }
 
 pub(super) fn credit_of(unacked: &Unacked) -> Option<Credit> {

@@ -42,6 +42,8 @@ pub(super) enum Disposition {
     Ack,
     Requeue,
     Reject,
+    /// A reject of a message that its queue would drop, although a policy says otherwise.
+    Park,
 }
 
 impl Disposition {
@@ -54,6 +56,7 @@ impl Disposition {
             Self::Ack => SettleItem::ack(token),
             Self::Requeue => SettleItem::nack(token, None),
             Self::Reject => SettleItem::reject(token),
+            Self::Park => SettleItem::defer(token),
         }
     }
 
@@ -62,6 +65,7 @@ impl Disposition {
             Self::Ack => delivery.ack(),
             Self::Requeue => delivery.nack(Duration::ZERO),
             Self::Reject => delivery.reject(),
+            Self::Park => delivery.defer(),
         }
     }
 }

@@ -14,7 +14,7 @@ use phalanx_client::headers::deduplication::ROLL_BACK;
 use phalanx_client::limits::BATCH_MESSAGES_MAX;
 use phalanx_client::{AccessAction, Client, Error, Id, Message, Queue, SettleItem, SettleOutcome};
 
-use super::nack::credit_of;
+use super::nack::{credit_of, park_if_needed};
 use super::publish::RoutedMessage;
 use super::settle::{Disposition, Origin, Unacked, unknown_tag};
 use super::{Channel, precondition_failed};
@@ -120,6 +120,10 @@ impl Channel {
     pub(super) async fn commit(&mut self) -> Result<(), ReplyError> {
         self.flush().await?;
         self.settle_orphans()?;
+        let connection = Arc::clone(&self.connection);
+        for (_, unacked, how) in &mut self.open_transaction()?.settles {
+            *how = park_if_needed(&connection.session, &unacked.queue, *how).await;
+        }
         self.order_settles()?;
         if let Some(queues) = self.open_transaction()?.atomic_queues()
             && self.share_a_shard(&queues).await?

@@ -36,6 +36,11 @@ pub(super) async fn answer(call: &Call<'_>, path: &[&str]) -> Result<Reply> {
             let mut described = describe(call, &session, &info);
             described["consumer_details"] = connections::consumers_of(call, session.vhost(), &info);
             described["head_message_timestamp"] = json!(head_timestamp(&session, &info).await);
+            let queue = session.client().admin().extended().queue_info(name).await?.queue();
+            let overrides = session.queues().overrides(&queue);
+            if !overrides.is_empty() {
+                described["native_overrides"] = json!(overrides);
+            }
             Ok(Reply::Json(described))
         }
         ("DELETE", [], _) => {
@@ -107,7 +112,10 @@ pub(super) fn definition(session: &Session, name: &str, declared: &DeclaredQueue
 
 fn describe(call: &Call<'_>, session: &Session, info: &QueueInfo) -> Value {
     let name = &info.queue.name;
-    let declared = declaration_of(&info.queue);
+    let mut declared = declaration_of(&info.queue);
+    if declared.policy.is_empty() {
+        declared.policy = session.policies().in_force_for_foreign(&info.queue);
+    }
     let target = PolicyTarget::Queue { is_quorum: declared.is_quorum };
     let policy = |is_operator| {
         session.policies().name_for(name, target, is_operator).filter(|_| !declared.policy.is_empty())

@@ -64,10 +64,13 @@ pub(super) async fn describe(session: &Session, id: &ObjectId) -> Result<Detail>
     let queue = find(session, &id.name).await?;
     let declared = queue.as_ref().and_then(DeclaredQueue::of).ok_or_else(|| ObjectError::not_found(id))?;
     let target = PolicyTarget::Queue { is_quorum: declared.is_quorum };
+    let info = session.client().admin().extended().queue_info(&id.name).await?;
+    let overrides = session.queues().overrides(&info.queue());
     let mut detail = Detail::new(object(session, &id.name, &declared))
         .with_fact("virtual_host", session.vhost())
         .with_fact("operator_policy", policies::in_force(session, &id.name, target, true))
-        .with_fact("from_policies", Value::text_or_empty(&arguments_text(&declared.policy)));
+        .with_fact("from_policies", Value::text_or_empty(&arguments_text(&declared.policy)))
+        .with_fact("native_overrides", Value::text_or_empty(&arguments_text(&overrides)));
     detail.facts.retain(|fact| fact.value != Value::Empty);
     detail.edges.extend(dead_letter_edge(session, &id.name, &declared));
     let here = Destination::Queue(id.name.clone());

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use phalanx_client::QueueSettings;
+use phalanx_client::{DeadLetterReason, QueueSettings};
+use phalanx_gateway::objects::Definition;
 use phalanx_gateway_amqp091::codec::method::*;
 use phalanx_gateway_amqp091::codec::{FieldTable, Properties};
 use tokio::time::sleep;
@@ -97,4 +98,27 @@ async fn dead_letters_of_one_nack_keep_the_order_of_their_deliveries_and_their_p
     for priority in [1, 9, 5] {
         assert_eq!(client.get("q", true).await.unwrap().1.priority, Some(priority));
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_reject_is_parked_in_a_queue_that_cannot_get_the_exchange_of_its_policy() {
+    let (fixture, _) = Fixture::with_queue(&[]).await;
+    let admin = fixture.native.admin();
+    let dead_letter_on = vec![DeadLetterReason::MaxDeliveries];
+    let settings =
+        QueueSettings { dead_letter: Some("q".into()), dead_letter_on, ..QueueSettings::default() };
+    admin.create_queue("own", settings).await.unwrap();
+    let spec = serde_json::json!({"pattern": "^own$", "definition": {"dead-letter-exchange": "amq.fanout"}});
+    let policy = Definition::new("policy", "p", serde_json::from_value(spec).unwrap());
+    fixture.gateway.objects().await.apply("amqp", "default", &policy, false).await.unwrap();
+    let mut client = fixture.gateway.connect().await;
+    fixture.native.send("own", ["alone", "in a transaction"]).await.unwrap();
+    client.consume("own").await;
+    client.deliveries(2).await;
+    client.send(BasicReject { delivery_tag: 1, requeue: false }).await;
+    client.call(TxSelect {}).await;
+    client.send(BasicReject { delivery_tag: 2, requeue: false }).await;
+    client.call(TxCommit {}).await;
+    sleep(SWEPT).await;
+    assert_eq!(admin.queue_info("own").await.unwrap().parked, 2);
 }

@@ -8,6 +8,7 @@ use std::time::{Duration, SystemTime};
 
 use phalanx_client::{Annotations, DeadLetterReason, QueueSettings};
 use phalanx_gateway::SettingEffect::{self, AsInOriginal, Different, Irrelevant, Own};
+use phalanx_levels::added_settings;
 
 use super::parts::PARTS;
 use super::redrive_policy::{AllowedSources, RedrivePolicy};
@@ -327,6 +328,11 @@ pub fn read(stored: &StoredQueue, arn: &Arn) -> AttributeValues {
 /// The redrive policy as it was set, unless somebody changed the queue's settings in another way since.
 fn redrive_policy(stored: &StoredQueue, arn: &Arn) -> Option<String> {
     let settings = &stored.info.queue.settings;
+    // A target that comes with added reasons is from another gateway's policy, which no client has set.
+    let added = stored.info.queue.annotations.get(added_settings::ANNOTATION);
+    if added.is_some_and(|list| added_settings::keys(list).any(|key| key == "dead_letter_on")) {
+        return None;
+    }
     let target = Arn { resource: settings.dead_letter.clone()?, ..arn.clone() };
     let receive_count_max = settings.max_deliveries.unwrap_or(DELIVERIES_DEFAULT);
     let now = RedrivePolicy { target, receive_count_max };

@@ -71,7 +71,17 @@ impl Queues for AdminApi {
         let call =
             self.admit(request, &authorize::UPDATE_QUEUE, |asked| queue(&asked.namespace, &asked.name))?;
         let settings = convert::settings_from_proto(call.request.settings.clone());
-        call.admit_settings(&settings)?;
+        let mut chosen = settings.clone();
+        // The caller only sends back what it has read, and may lack the right to send to a gateway's queue.
+        if catalog_reader::has_added_target(
+            call.state,
+            &call.namespace,
+            &call.request.name,
+            &chosen.dead_letter,
+        ) {
+            chosen.dead_letter.clear();
+        }
+        call.admit_settings(&chosen)?;
         let update = UpdateQueue {
             namespace: call.namespace.clone(),
             name: call.request.name.clone(),

@@ -5,18 +5,21 @@
 mod applier;
 mod change;
 mod native_queues;
+mod new_queues;
 mod set;
 
-use phalanx_client::{AccessAction, Queue};
+use phalanx_client::{AccessAction, Extended, Queue};
 use phalanx_gateway::{LogLimit, Resource};
 
 use super::Session;
+use super::arguments::Arguments;
 use super::errors::{Result, access_refused, check_name, precondition_failed};
 use super::keys::{changes_queues, is_of_federation};
 use super::queues::DeclaredQueue;
 use super::records::{Entry, Policy, policy_key};
 pub(super) use applier::PolicyApplier;
-pub(super) use native_queues::DEAD_LETTER_KEYS;
+pub(super) use native_queues::{DEAD_LETTER_KEYS, DefaultTarget};
+pub(super) use new_queues::route_new_queues;
 pub(super) use set::PolicySet;
 pub(crate) use set::PolicyTarget;
 use set::ROUTING_KEYS;
@@ -26,7 +29,7 @@ const POLICIES_MAX: usize = 1_024;
 
 /// What is said of a policy for which [`Policies::missed_queues`] finds any.
 pub(crate) const MISSES_QUEUES: &str =
-    "has no effect on the matching queues that other protocols have created";
+    "lacks its full effect on the matching queues that other protocols have created";
 
 /// The policies of a virtual host, for the caller of a session.
 #[derive(Clone, Copy)]
@@ -50,29 +53,39 @@ impl<'a> Policies<'a> {
         table.policies.find(name, target, is_operator).map(|policy| policy.name.clone())
     }
 
-    /// The names of those `queues` that a stored policy would change, had they been declared here. Their
-    /// owners have not asked for its limits, which may delete messages.
-    pub(crate) fn missed_queues<'q>(self, policy: &Policy, queues: &'q [Queue]) -> Vec<&'q str> {
+    /// The keys of the policies that are in force for a queue of another protocol.
+    pub(crate) fn in_force_for_foreign(self, queue: &Queue) -> Arguments {
+        let routes = &self.session.host.dead_letter_routes;
+        let Some(route) = routes.find(queue).filter(|_| routes.follows_policies(queue)) else {
+            return Arguments::new();
+        };
+        let values = [Some(route.exchange), route.routing_key];
+        let keys = DEAD_LETTER_KEYS.into_iter().zip(values);
+        keys.filter_map(|(key, value)| Some((key.to_owned(), value?.into()))).collect()
+    }
+
+    /// The queues that the caller may see, for [`Self::missed_queues`].
+    pub(crate) async fn lasting_queues(self) -> Result<Vec<Extended<Queue>>> {
+        let mut queues = self.session.client().admin().extended().list_queues().await?;
+        queues.retain(|queue| !queue.name.starts_with('~'));
+        Ok(queues)
+    }
+
+    /// The names of those `queues` that a stored policy would change further, had they been declared here.
+    /// Their owners have not asked for its limits, which may delete messages.
+    pub(crate) fn missed_queues<'q>(self, policy: &Policy, queues: &'q [Extended<Queue>]) -> Vec<&'q str> {
         let keys = || policy.definition.keys().filter(|key| changes_queues(key));
         if keys().next().is_none() {
             return Vec::new();
         }
-        let host = &self.session.host;
         let only_routes = keys().all(|key| DEAD_LETTER_KEYS.contains(&key.as_str()));
-        let is_missed = |queue: &&Queue| {
-            if only_routes && host.dead_letter_routes.follows_policies(queue) {
-                return false;
-            }
-            let table = host.records.read();
-            let found = table.policies.find(
-                &queue.name,
-                PolicyTarget::Queue { is_quorum: false },
-                policy.is_operator,
-            );
-            found.is_some_and(|found| found.name == policy.name) && DeclaredQueue::of(queue).is_none()
+        let is_missed = |queue: &&Extended<Queue>| {
+            let target = PolicyTarget::Queue { is_quorum: false };
+            self.name_for(&queue.name, target, policy.is_operator).is_some_and(|name| name == policy.name)
+                && DeclaredQueue::of(queue).is_none()
+                && !(only_routes && self.session.host.policy_applier.can_route(queue))
         };
-        let lasting = queues.iter().filter(|queue| !queue.name.starts_with('~'));
-        lasting.filter(is_missed).map(|queue| queue.name.as_str()).collect()
+        queues.iter().filter(is_missed).map(|queue| queue.name.as_str()).collect()
     }
 
     /// Creates or replaces a policy. Returns whether it is new. [`Self::apply`] must follow.

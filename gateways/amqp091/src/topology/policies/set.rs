@@ -99,6 +99,10 @@ impl PolicySet {
         self.find(exchange, PolicyTarget::Exchange, false)?.definition.get(ALTERNATE_EXCHANGE)?.as_str()
     }
 
+    pub(in crate::topology) fn has_dead_letter_exchange(&self) -> bool {
+        self.iter().any(|policy| policy.definition.contains_key("dead-letter-exchange"))
+    }
+
     /// What policy and operator policy say together. Of two limits, the stricter counts.
     pub(in crate::topology) fn definition(&self, queue: &str, is_quorum: bool) -> Arguments {
         self.definition_since(queue, is_quorum, 0)

@@ -10,13 +10,13 @@ use phalanx_levels::Feature;
 use tokio::time::Instant;
 
 use super::requirements::{DEAD_LETTER_EXCHANGE, Fulfilment, Requirements, Unmet};
-use super::{DeclaredQueue, Queues};
+use super::{DeclaredQueue, Queues, is_annotated, listing_added};
 use crate::error::ReplyError;
 use crate::topology::arguments::Arguments;
-use crate::topology::dead_letters::store_grants;
+use crate::topology::dead_letters::{store_grants, uses_transit_queue};
 use crate::topology::errors::{Result, precondition_failed};
 use crate::topology::keys::changes_queues;
-use crate::topology::policies::DEAD_LETTER_KEYS;
+use crate::topology::policies::{DEAD_LETTER_KEYS, DefaultTarget};
 
 /// The arguments that would drop messages which were stored without them, or would not reach those.
 const NEEDS_EMPTY_QUEUE: [&str; 4] = ["x-message-ttl", "x-max-length", "x-max-length-bytes", "x-overflow"];
@@ -31,7 +31,8 @@ impl Queues<'_> {
         let host = &self.session.host;
         let queue = info.queue();
         host.records.sync_for(Instant::now()).await?;
-        if self.may_route_by_policy(info, wanted).await?
+        if wanted.own_dead_letter_exchange().is_none()
+            && self.may_route_by_policy(&queue, wanted.is_quorum).await?
             && !Box::pin(host.policy_applier.route_native(&queue, wanted.is_quorum)).await?
         {
             return Ok(false);
@@ -41,12 +42,14 @@ impl Queues<'_> {
             return Ok(true);
         }
         let (route, route_version) = host.dead_letter_routes.find_with_version(&queue);
-        // The route of a policy that has ended is no obstacle.
-        let route = route.filter(|one| one.policies_of.is_none() || queue.settings.dead_letter.is_some());
+        // An argument takes precedence over a policy.
+        let route = route.filter(|one| one.policies_of.is_none());
+        let default = DefaultTarget::of(&queue).filter(|_| wanted.own_dead_letter_exchange().is_some());
+        let compared = default.map_or_else(|| queue.clone(), |default| default.restore(&queue));
         let wanted =
             &DeclaredQueue { set_at_level: host.length_limits.mark_for(&wanted.arguments), ..wanted.clone() };
         let implied = self.settings_with_marks(&queue.name, wanted, &Arguments::new());
-        let outcome = Requirements::new(wanted, implied, &queue).fulfil(route.as_ref());
+        let outcome = Requirements::new(wanted, implied, &compared).fulfil(route.as_ref());
         let first = match &outcome {
             Ok(Fulfilment { changed, .. }) if changed.is_empty() => return Ok(true),
             Ok(Fulfilment { changed, .. }) => changed[0],
@@ -74,8 +77,9 @@ impl Queues<'_> {
             }
             Box::pin(store_grants(host, vec![queue.name.clone()], None)).await?;
         }
+        let annotations = host.features.has(Feature::AddedSettings).then(|| listing_added(&queue, &settings));
         let admin = host.client.admin().only_uid(queue.uid);
-        match admin.extended().update_queue(&queue.name, settings, None, Some(queue.version)).await {
+        match admin.extended().update_queue(&queue.name, settings, annotations, Some(queue.version)).await {
             Ok(_) => Ok(true),
             Err(Error::VersionMismatch { .. }) => Ok(false),
             Err(error) if error.is_queue_missing() => Ok(false),
@@ -86,16 +90,44 @@ impl Queues<'_> {
         }
     }
 
-    /// Whether a policy has a dead-letter exchange that the queue would get, had the caller created it.
-    async fn may_route_by_policy(self, info: &Extended<QueueInfo>, wanted: &DeclaredQueue) -> Result<bool> {
+    /// Gives a new queue the dead-letter exchange of a policy before a consumer can reject a message.
+    pub(super) async fn route_by_policy(self, name: &str) -> Result<()> {
         let host = &self.session.host;
-        let name = &info.queue.name;
-        let definition = host.records.read().policies.definition(name, wanted.is_quorum);
+        host.records.sync_for(Instant::now()).await?;
+        if host.records.read().policies.has_dead_letter_exchange()
+            && let Some(info) = host.queues.info(name).await?
+            && !uses_transit_queue(&info.queue)
+            && self.may_route_by_policy(&info.queue(), false).await?
+        {
+            host.policy_applier.apply(vec![info.queue()]).await?;
+        }
+        Ok(())
+    }
+
+    /// Whether a policy promises a dead-letter exchange to a queue that cannot get it, and that would drop a
+    /// rejected message. Only for such a queue does this read anything.
+    pub(crate) async fn must_park_rejected(self, name: &str) -> bool {
+        let host = &self.session.host;
+        let is_unrouted = {
+            let table = host.records.read();
+            table.policies.has_dead_letter_exchange()
+                && table.dead_letter_route(name).is_none()
+                && table.policies.definition(name, false).contains_key("dead-letter-exchange")
+        };
+        is_unrouted
+            && match host.queues.cached(name).await {
+                Ok(queue) => queue.is_some_and(|queue| queue.declared.is_none() && queue.drops_rejected),
+                Err(_) => true,
+            }
+    }
+
+    /// Whether a policy has a dead-letter exchange that the queue can get.
+    async fn may_route_by_policy(self, queue: &Extended<Queue>, is_quorum: bool) -> Result<bool> {
+        let host = &self.session.host;
+        let definition = host.records.read().policies.definition(&queue.name, is_quorum);
         Ok(definition.contains_key("dead-letter-exchange")
-            && wanted.own_dead_letter_exchange().is_none()
-            && host.features.has(Feature::Declarations)
-            && self.check_may_change(info, wanted, &[DEAD_LETTER_EXCHANGE]).is_ok()
-            && host.client.admin().kind_of(name).await? == ResourceKind::Queue)
+            && host.policy_applier.can_route(queue)
+            && host.client.admin().kind_of(&queue.name).await? == ResourceKind::Queue)
     }
 
     fn check_may_change(
@@ -111,8 +143,7 @@ impl Queues<'_> {
             return refuse(&format!("it belongs to the gateway {}", declaration.gateway));
         }
         // Gateways annotate the native queues that they take over. Older ones of SQS have only this setting.
-        if !queue.annotations.is_empty() || (declaration.is_recognised && queue.settings.count_all_deliveries)
-        {
+        if is_annotated(queue) || (declaration.is_recognised && queue.settings.count_all_deliveries) {
             return refuse("its annotations or settings may be those of another gateway");
         }
         if !queue.owner.is_empty() {

@@ -1,5 +1,6 @@
 //! An AMQP queue is a Phalanx queue with an annotation. [`Queues`] has the operations that a caller may use.
 
+mod added;
 mod consumer_timeout;
 mod declare;
 mod declared;
@@ -15,14 +16,17 @@ mod reserved;
 mod store;
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use phalanx_client::{AccessAction, ConsumerInfo, Extended, Queue, QueueInfo};
 use phalanx_gateway::RESERVED_PREFIX;
 use tokio::time::Instant;
 
 use super::errors::{Result, is_valid_name, precondition_failed};
+use super::policies::DefaultTarget;
 use super::{LEAVING_WAIT, Session, wait_for_dead_letters};
 use crate::error::ReplyError;
+pub(super) use added::{is_added, is_annotated, listing_added};
 pub(crate) use consumer_timeout::DeclaredTimeout;
 pub(crate) use declare::QueueDeclaration;
 use declare::RECONNECT_WAIT;
@@ -120,7 +124,11 @@ impl<'a> Queues<'a> {
 
     /// Checks that a queue exists and is not exclusive to another connection.
     pub(crate) async fn check(self, name: &str) -> Result<QueueStatus> {
-        Ok(QueueStatus::for_consumers(&*self.usable(name).await?))
+        let info = self.usable(name).await?;
+        if DefaultTarget::of(&info.queue()).is_some() {
+            Box::pin(self.route_by_policy(name)).await?;
+        }
+        Ok(QueueStatus::for_consumers(&info))
     }
 
     /// Whether the queue exists. The caller's permission to use it must have been checked.
@@ -209,6 +217,9 @@ impl<'a> Queues<'a> {
         self.session.authorize(AccessAction::Observe, object, LOOK_UP)?;
         let queue = self.session.host.queues.cached(name).await?.ok_or_else(|| self.not_found(name))?;
         self.session.owner.check_may_use(object, queue.declared.as_ref())?;
+        if queue.default_target.is_some() && !queue.was_used.swap(true, Ordering::Relaxed) {
+            Box::pin(self.route_by_policy(name)).await?;
+        }
         Ok(queue.status.clone())
     }
 

@@ -7,12 +7,40 @@ use std::time::Duration;
 
 use phalanx_client::{Error, Extended, Queue};
 use phalanx_gateway::LogLimit;
+use phalanx_gateway::catalog_objects::SettingValues;
+use serde_json::json;
 
 use super::requirements::DEAD_LETTER_EXCHANGE;
 use super::{DeclaredQueue, Queues};
+use crate::topology::arguments::Arguments;
 use crate::topology::errors::Result;
 
+/// The settings that stand for arguments and policy keys.
+const DECLARABLE: [&str; 8] = [
+    "ttl",
+    "expires",
+    "dead_letter",
+    "dead_letter_on",
+    "max_deliveries",
+    "ready_max",
+    "ready_bytes_max",
+    "overflow",
+];
+
 impl Queues<'_> {
+    /// The native settings that differ from what the queue's arguments and policies say, with their values.
+    pub(crate) fn overrides(self, queue: &Extended<Queue>) -> Arguments {
+        let Some(declared) = DeclaredQueue::of(queue) else { return Arguments::new() };
+        let mut implied = self.implied_settings(&queue.name, &declared);
+        implied.ttl = implied.ttl.map(|ttl| ttl.max(Duration::from_millis(1)));
+        let implied = SettingValues::of(&implied);
+        let actual = SettingValues::of(&queue.settings());
+        let differing = DECLARABLE.into_iter().filter(|key| implied.get(key) != actual.get(key));
+        differing
+            .map(|key| (key.to_owned(), actual.get(key).map_or(json!("none"), |one| json!(one))))
+            .collect()
+    }
+
     /// `false`: the queue has changed, so it must be read again.
     pub(super) async fn check_overrides(
         self,

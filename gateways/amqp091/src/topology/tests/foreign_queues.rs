@@ -7,11 +7,11 @@ use super::*;
 
 const SECOND: Option<Duration> = Some(Duration::from_secs(1));
 
-fn to_queue(target: &str) -> Value {
+pub(super) fn to_queue(target: &str) -> Value {
     json!({"x-dead-letter-exchange": "", "x-dead-letter-routing-key": target})
 }
 
-async fn with_native(settings: QueueSettings) -> Fixture {
+pub(super) async fn with_native(settings: QueueSettings) -> Fixture {
     let fixture = Fixture::start().await;
     fixture.client.admin().create_queue("q", settings).await.unwrap();
     fixture
@@ -160,7 +160,7 @@ async fn an_older_queue_still_ignores_arguments_unless_that_loses_dead_letters()
 async fn a_policy_leaves_the_queue_of_another_protocol_alone_and_says_so() {
     let fixture = with_native(QueueSettings::default()).await;
     fixture.queue("own", json!({})).await;
-    let queues = fixture.one.queues().list().await.unwrap();
+    let queues = fixture.one.policies().lasting_queues().await.unwrap();
     for (definition, missed) in [(json!({"ha-mode": "all"}), &[][..]), (json!({"message-ttl": 1}), &["q"])] {
         let policy = fixture.policy(definition).await;
         assert_eq!(fixture.one.policies().missed_queues(&policy, &queues), missed);
@@ -168,29 +168,27 @@ async fn a_policy_leaves_the_queue_of_another_protocol_alone_and_says_so() {
     }
 }
 
-fn policy_to_queue(target: &str) -> Value {
+pub(super) fn policy_to_queue(target: &str) -> Value {
     json!({"dead-letter-exchange": "", "dead-letter-routing-key": target})
 }
 
 /// Sends a message to `q`, rejects it, and asserts that it arrives in `target`.
-async fn assert_rejected_reach(fixture: &Fixture, target: &str) {
+pub(super) async fn assert_rejected_reach(fixture: &Fixture, target: &str) {
     fixture.client.send("q", ["m"]).await.unwrap();
     fixture.next("q").await.unwrap().reject().await.unwrap();
     fixture.next(target).await.expect(target).ack().await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_declared_native_queue_follows_the_dead_letter_exchange_of_policies() {
+async fn a_native_queue_follows_the_dead_letter_exchange_of_policies() {
     let fixture = with_native(QueueSettings::default()).await;
     let before = fixture.settings("q").await;
     for name in ["dead", "later"] {
         fixture.queue(name, json!({})).await;
     }
     let policy = fixture.policy(policy_to_queue("dead")).await;
-    assert_eq!(fixture.settings("q").await, before, "no client has declared it");
-    fixture.queue("q", json!({})).await;
     assert_rejected_reach(&fixture, "dead").await;
-    let queues = fixture.one.queues().list().await.unwrap();
+    let queues = fixture.one.policies().lasting_queues().await.unwrap();
     assert!(fixture.one.policies().missed_queues(&policy, &queues).is_empty());
 
     let mut definition = policy_to_queue("later");

@@ -1,5 +1,6 @@
 //! Two gateways on one node in memory. Time is simulated.
 
+mod added_settings;
 mod dead_letters;
 mod delays;
 mod foreign_letters;
