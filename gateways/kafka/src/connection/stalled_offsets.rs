@@ -17,24 +17,25 @@ const WAIT_MAX: Duration = Duration::from_secs(5);
 /// The offsets that a producer has announced with `AddOffsetsToTxn`.
 pub(super) struct AnnouncedOffsets {
     transactional_id: String,
-    due_at: Instant,
+    announced_at: Instant,
 }
 
 impl Session {
     /// Notes that the client has been told to send the offsets of this transaction.
     pub(super) fn expect_offsets(&mut self, transactional_id: String) {
         let is_librdkafka = self.known_departures.is_some();
-        let announced = AnnouncedOffsets { transactional_id, due_at: Instant::now() + WAIT_MAX };
+        let announced = AnnouncedOffsets { transactional_id, announced_at: Instant::now() };
         self.announced_offsets = is_librdkafka.then_some(announced);
     }
 
     /// Returns if announced offsets are overdue, and otherwise never.
     pub(super) async fn until_offsets_stall(&self) {
-        if let Some(AnnouncedOffsets { transactional_id, due_at }) = &self.announced_offsets {
-            sleep_until(*due_at).await;
+        if let Some(AnnouncedOffsets { transactional_id, announced_at }) = &self.announced_offsets {
+            sleep_until(*announced_at + WAIT_MAX).await;
             // The offsets come on another connection. A gateway that no longer coordinates cannot tell.
             let coordinator = Box::pin(self.gateway.coordinator()).await;
-            if !coordinator.is_ok_and(|coordinator| coordinator.has_pending_offsets(transactional_id)) {
+            // Those of an earlier call in the same transaction do not count.
+            if !coordinator.is_ok_and(|one| one.has_offsets_since(transactional_id, *announced_at)) {
                 return;
             }
         }

@@ -342,15 +342,23 @@ async fn a_fenced_producer_is_told_so_even_if_its_batch_is_invalid() {
 
 #[tokio::test(start_paused = true)]
 async fn librdkafka_is_made_to_reconnect_if_the_offsets_that_it_has_announced_do_not_come() {
-    for (software, sends_offsets, is_closed) in
-        [("librdkafka", false, true), ("librdkafka", true, false), ("apache-kafka-java", false, false)]
-    {
+    for (software, has_offsets, sends_offsets, is_closed) in [
+        ("librdkafka", false, false, true),
+        ("librdkafka", false, true, false),
+        ("librdkafka", true, false, true),
+        ("librdkafka", true, true, false),
+        ("apache-kafka-java", false, false, false),
+    ] {
         let (fixture, mut client) = Fixture::start(&[]).await;
         client.call(ApiVersionsRequest { client_software_name: software.into(), ..Default::default() }).await;
         let mut producer = TestProducer::init(client).await;
         let (producer_id, epoch) = (producer.producer_id, producer.epoch);
         let mut other =
             TestProducer { client: fixture.gateway.connect(), producer_id, epoch, sequences: [0; 2] };
+        if has_offsets {
+            other.stage("earlier", 0).await;
+            sleep(Duration::from_millis(10)).await;
+        }
         let (transactional_id, group_id) = ("x".to_owned(), "g".to_owned());
         let request =
             AddOffsetsToTxnRequest { transactional_id, producer_id, producer_epoch: epoch, group_id };

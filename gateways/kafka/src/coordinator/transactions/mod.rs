@@ -40,6 +40,8 @@ pub(super) struct Transaction {
     connection: u64,
     /// The journal has `row` once it has reached this position.
     journal_position: u64,
+    /// When this coordinator last added offsets to a transaction of this id.
+    offsets_added_at: Option<Instant>,
 }
 
 /// The transactional id, producer id and epoch that a request claims.
@@ -58,7 +60,14 @@ pub(crate) fn new_producer_id() -> i64 {
 impl Transaction {
     pub(super) fn new(row: TransactionRow) -> Self {
         let deadline = Instant::now() + Duration::from_millis(row.timeout_ms.into());
-        Self { row, turn: Arc::default(), deadline, connection: 0, journal_position: 0 }
+        Self {
+            row,
+            turn: Arc::default(),
+            deadline,
+            connection: 0,
+            journal_position: 0,
+            offsets_added_at: None,
+        }
     }
 
     fn check(&self, claim: ProducerClaim<'_>) -> Result<(), ErrorCode> {

@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use phalanx_levels::Feature;
 use prost::Message as _;
 
+use tokio::time::Instant;
+
 use super::{ProducerClaim, unavailable};
 use crate::codec::ErrorCode;
 use crate::coordinator::commits::as_classic_error;
@@ -116,6 +118,7 @@ impl Coordinator {
             return Err(ErrorCode::InvalidCommitOffsetSize);
         }
         self.store_transaction(transaction);
+        transaction.offsets_added_at = Some(Instant::now());
         // As in Kafka, tools see the group from now on, whatever becomes of the transaction.
         if has_offsets && !state.groups.contains_key(group) {
             let group = state.group(group);
@@ -125,8 +128,8 @@ impl Coordinator {
         Ok(())
     }
 
-    pub(crate) fn has_pending_offsets(&self, transactional_id: &str) -> bool {
-        self.read(transactional_id, |current| Ok(!current.row.offsets.is_empty())).unwrap_or(false)
+    pub(crate) fn has_offsets_since(&self, transactional_id: &str, since: Instant) -> bool {
+        self.read(transactional_id, |current| Ok(current.offsets_added_at >= Some(since))).unwrap_or(false)
     }
 
     /// Removes deleted offsets from unfinished transactions, whose commits would otherwise restore them.
