@@ -1,8 +1,9 @@
-//! Warns if a binding or subscription starts at batches that a gateway has stored whole.
+//! Finds out whether a binding or subscription starts at batches that a gateway has stored whole.
 //!
 //! A partition without bindings and subscriptions stores each batch of records as one message. The engine
 //! cannot open it, so a consumer would get its bytes, and a filter would see none of its headers.
-//! Programs may replay and unpack such batches on purpose, so this is no reason to refuse.
+//! Programs may replay and unpack such batches on purpose, so a subscription only gets a warning. A binding
+//! gets their records through a [`binding_replay`](crate::binding_replay).
 
 use phalanx_client::{Client, Error, FetchedMessage, Place, TopicLog};
 use phalanx_gateway::Protocols;
@@ -10,8 +11,9 @@ use phalanx_objects::{Role, Stored};
 
 /// Checks partitions from one place on. It reads their logs up to the first batch.
 pub struct ReplayCheck {
-    client: Client,
-    protocols: Protocols,
+    pub(crate) client: Client,
+    pub(crate) protocols: Protocols,
+    /// `None` if no batch can lie after it.
     place: Option<Place>,
 }
 
@@ -40,11 +42,24 @@ impl ReplayCheck {
         Self::new(&client, self.protocols, self.place.as_ref()).warning(&source.name).await
     }
 
-    async fn scan(&self, topic: &str) -> Result<Option<String>, Error> {
+    /// Whether a subscription that has just been created on `topic` may get a batch. So it may if the log of
+    /// a partition cannot be read.
+    pub async fn may_meet_batch(&self, topic: &str) -> bool {
+        !matches!(Box::pin(self.scan(topic)).await, Ok(None))
+    }
+
+    /// The place, if it lies in the past and `topic` is a partition.
+    ///
+    /// # Errors
+    /// The topic cannot be read.
+    pub async fn place_in_partition(&self, topic: &str) -> Result<Option<&Place>, Error> {
         let Some(place) = &self.place else { return Ok(None) };
-        if !self.is_partition(topic).await? {
-            return Ok(None);
-        }
+        Ok(self.is_partition(topic).await?.then_some(place))
+    }
+
+    /// Describes the first batch from the place on.
+    pub(crate) async fn scan(&self, topic: &str) -> Result<Option<String>, Error> {
+        let Some(place) = self.place_in_partition(topic).await? else { return Ok(None) };
         // An open transaction may still commit.
         let log = self.client.log(topic).uncommitted();
         let end = log.bounds().await?.end_offset;
@@ -83,7 +98,7 @@ fn is_from(message: &FetchedMessage, place: &Place) -> bool {
 }
 
 /// Finds the offset of a place by binary search, since a log may hold days before it.
-async fn first_offset(log: &TopicLog, place: &Place, end: u64) -> Result<u64, Error> {
+pub(crate) async fn first_offset(log: &TopicLog, place: &Place, end: u64) -> Result<u64, Error> {
     let mut low = 0;
     let mut high = if *place == Place::Earliest { 0 } else { end };
     while low < high {
@@ -99,7 +114,7 @@ async fn first_offset(log: &TopicLog, place: &Place, end: u64) -> Result<u64, Er
 fn describe(topic: &str, system: &str, offset: u64) -> String {
     format!(
         "{topic} holds a packed {system} batch at offset {offset}, which a consumer gets as one message and \
-         must unpack: a partition packs its records while it has no binding or subscription. `phalanx topic \
-         read` shows the records"
+         must unpack: a partition packs its records while it has no binding or subscription. `phalanx binding \
+         create --from` delivers them one by one, and `phalanx topic read` shows them"
     )
 }

@@ -4,7 +4,9 @@ use phalanx_client::Message;
 use phalanx_gateway::inspect::{
     InspectedMessage, MessageInspector, MessageProperties, PackedRecord, Relation,
 };
-use phalanx_kafka_records::{has_empty_value, to_message, unpack_records};
+use phalanx_kafka_records::{
+    RecordBatch, has_empty_value, packed_count, to_fitting_message, to_message, unpack_records,
+};
 
 pub(crate) struct Inspector;
 
@@ -31,6 +33,19 @@ impl MessageInspector for Inspector {
             offset_delta,
             time_ms: record.time_ms.try_into().ok(),
             message: to_message(&record, false).message,
+        })))
+    }
+
+    fn stored_records(
+        &self,
+        message: &Message,
+        body_bytes_max: usize,
+    ) -> Option<Box<dyn Iterator<Item = Message> + Send>> {
+        packed_count(message)?;
+        let batch = RecordBatch::accept(message.body.clone()).ok()?;
+        let has_append_time = batch.has_append_time();
+        Some(Box::new(batch.iter_records().ok()?.map(move |(_, record)| {
+            to_fitting_message(&record, false, has_append_time, body_bytes_max).message
         })))
     }
 }

@@ -52,6 +52,16 @@ pub trait MessageInspector: Sync {
     fn records(&self, _message: &Message) -> Option<Box<dyn Iterator<Item = PackedRecord> + Send>> {
         None
     }
+
+    /// Unpacks a batch into exactly the messages that the gateway would have stored for its records, one for
+    /// each offset. Unlike those of [`Self::records`], each fits into a topic with this limit on bodies.
+    fn stored_records(
+        &self,
+        _message: &Message,
+        _body_bytes_max: usize,
+    ) -> Option<Box<dyn Iterator<Item = Message> + Send>> {
+        None
+    }
 }
 
 /// What a protocol has to do with a message.

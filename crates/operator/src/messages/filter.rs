@@ -5,7 +5,7 @@
 //! means the property.
 
 use bytes::Bytes;
-use phalanx_client::{Error, unix_ms};
+use phalanx_client::{Delivery, Error, Message, unix_ms};
 use phalanx_filter::{Attributes, Fields, Filter};
 use phalanx_formats::quote::filter_string;
 use phalanx_gateway::inspect::{InspectedMessage, Relation};
@@ -30,6 +30,27 @@ pub fn and_equals(filter: &str, name: &str, text: &str) -> String {
     }
 }
 
+/// A subscription's filter, for the records of packed batches, whose headers nodes cannot see.
+pub struct RecordFilter(Filter);
+
+impl RecordFilter {
+    /// Parses the filter.
+    ///
+    /// # Errors
+    /// The text is no filter.
+    pub fn parse(text: &str) -> Result<Self, Error> {
+        parse(text).map(Self)
+    }
+
+    /// Whether a record of this delivery matches, as it would on a node.
+    #[must_use]
+    pub fn matches(&self, delivery: &Delivery, record: &Message) -> bool {
+        let body_bytes = record.body.len() as u64;
+        let fields = fields_of(record, unix_ms(delivery.enqueued()), delivery.sequence(), body_bytes);
+        self.0.matches(&Attributes::new(&record.routing_key, &record.headers).with_fields(fields))
+    }
+}
+
 pub(crate) struct PropertyFilter {
     filter: Filter,
     names_property: bool,
@@ -42,8 +63,7 @@ impl PropertyFilter {
         if text.is_empty() {
             return Ok(None);
         }
-        let filter =
-            Filter::parse(text).map_err(|why| Error::Invalid { message: format!("filter: {why}") })?;
+        let filter = parse(text)?;
         let mut names_property = false;
         for (protocol, inspector) in inspectors(location.protocols) {
             let names_any = |names: &[&str]| {
@@ -91,20 +111,28 @@ impl PropertyFilter {
                 headers.insert(name.to_owned(), text.into());
             }
         }
-        let fields = Fields {
-            group: message.group.clone(),
-            content_type: message.content_type.clone().into(),
-            correlation_id: message.correlation_id.clone().into(),
-            reply_to: message.reply_to.clone().into(),
-            deduplication_id: message.deduplication_id.clone().into(),
-            priority: message.priority,
-            ttl_ms: message.ttl.map_or(0, |ttl| ttl.as_millis() as u64),
-            deliver_at_ms: message.deliver_at.map_or(0, unix_ms),
-            sent_at_ms: stored.enqueued_ms,
-            sequence: stored.sequence,
-            body_bytes,
-        };
+        let fields = fields_of(message, stored.enqueued_ms, stored.sequence, body_bytes);
         self.filter.matches(&Attributes::new(&message.routing_key, &headers).with_fields(fields))
+    }
+}
+
+fn parse(text: &str) -> Result<Filter, Error> {
+    Filter::parse(text).map_err(|why| Error::Invalid { message: format!("filter: {why}") })
+}
+
+fn fields_of(message: &Message, sent_at_ms: u64, sequence: u64, body_bytes: u64) -> Fields {
+    Fields {
+        group: message.group.clone(),
+        content_type: message.content_type.clone().into(),
+        correlation_id: message.correlation_id.clone().into(),
+        reply_to: message.reply_to.clone().into(),
+        deduplication_id: message.deduplication_id.clone().into(),
+        priority: message.priority,
+        ttl_ms: message.ttl.map_or(0, |ttl| ttl.as_millis() as u64),
+        deliver_at_ms: message.deliver_at.map_or(0, unix_ms),
+        sent_at_ms,
+        sequence,
+        body_bytes,
     }
 }
 

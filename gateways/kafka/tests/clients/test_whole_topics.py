@@ -1,13 +1,14 @@
 """What the command line makes for a whole topic covers the partitions that Kafka's clients add."""
 
 import json
+import signal
 import subprocess
 
 import pytest
 from brokers import Brokers
 from calls import only, produce
 from confluent_kafka.admin import AdminClient, NewPartitions
-from phalanx_harness import TIMEOUT_S
+from phalanx_harness import TIMEOUT_S, wait_until
 
 
 @pytest.fixture(scope="module")
@@ -90,13 +91,22 @@ def test_a_binding_waits_visibly_for_its_deleted_topic(nodes):
     assert bound(nodes, "again") == []
 
 
-def test_a_replay_of_packed_batches_gets_a_warning(nodes):
-    with_queue(nodes, "packed", 2)
+def test_a_binding_delivers_the_records_of_packed_batches_one_by_one(nodes):
+    with_queue(nodes, "earlier", 2)
+    fill(nodes, "earlier", 1, "abc")
+    for _ in range(2):
+        lines(nodes, "binding create earlier b --to earlier-q --from earliest")
+    fill(nodes, "earlier", 1, "de")
+    assert nodes.ask("queue", "info", "earlier-q")["ready"] >= 3
+    assert consumed(nodes, "earlier-q", 5) == "abcde"
+    assert bound(nodes, "earlier") == [("earlier~0", "b"), ("earlier~1", "b")]
+
+
+def test_a_subscription_that_replays_packed_batches_gets_a_warning(nodes):
+    nodes.create("packed", partitions=2)
     fill(nodes, "packed", 1)
     lines(nodes, "subscription create packed late")
     for command in [
-        "binding create packed b --to packed-q --from earliest",
-        "binding create packed~1 own --to packed-q --from 1h",
         "subscription create packed s --from earliest",
         "subscription create packed~1 s --standalone --from earliest",
         "subscription seek packed late earliest",
@@ -122,6 +132,36 @@ def test_a_running_reader_finds_an_added_partition(phalanx, nodes, command):
         fill(nodes, topic, 1, "b")
         assert [json.loads(line)["body"] for line in [first, *reader.stdout]] == ["a", "b"]
     assert reader.returncode == 0
+
+
+def test_a_filter_of_subscribe_sees_packed_records_also_in_an_added_partition(phalanx, nodes):
+    def send(partition, values):
+        records = [{"value": one, "partition": partition, "headers": {"is": str(one.islower())}} for one in values]
+        produce(nodes.config | {"linger.ms": 100}, "sifted", records)
+
+    def subscribe(topic, count):
+        words = [phalanx, "subscribe", topic, "--from", "earliest", "--filter", "is = 'True'", "--json"]
+        words += ["--count", str(count)]
+        return subprocess.Popen(words, env=nodes.environment(), stdout=subprocess.PIPE, text=True)
+
+    def bodies(reader):
+        try:
+            return [json.loads(line)["body"] for line in reader.communicate(timeout=TIMEOUT_S)[0].splitlines()]
+        finally:
+            reader.kill()
+
+    nodes.create("sifted")
+    send(0, "XaYb")
+    assert bodies(subscribe("sifted~0", 1)) == ["a"]
+    reader = subscribe("sifted", 4)
+    wait_until("it has subscribed", lambda: nodes.ask("subscription", "list", "sifted"))
+    # While it stands still, the added partition has no subscription, and packs its records.
+    reader.send_signal(signal.SIGSTOP)
+    grow(nodes, "sifted", 2)
+    send(1, "Xc")
+    reader.send_signal(signal.SIGCONT)
+    send(1, "Yd")
+    assert sorted(bodies(reader)) == list("abcd")
 
 
 def test_a_file_from_before_the_growth_still_describes_the_whole(phalanx, tmp_path):

@@ -1,6 +1,7 @@
 //! The gateway with a node in memory. `../clients` has the tests with real clients.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
+mod binding_replay;
 mod books;
 mod brokers;
 mod cluster;

@@ -15,7 +15,7 @@ use tokio::time::sleep;
 use crate::support::*;
 
 const KIND: &str = "~gateway.kafka.topic";
-static PROTOCOLS: Protocols = Protocols(&[Protocol::of::<KafkaGateway>()]);
+pub static PROTOCOLS: Protocols = Protocols(&[Protocol::of::<KafkaGateway>()]);
 
 fn marked(coverage: Option<Coverage>) -> Annotations {
     coverage.map(|one| one.added_to(Annotations::new())).unwrap_or_default()

@@ -2,19 +2,18 @@
 
 use phalanx_client::{Admin, Binding, BindingInfo, Client, Conditions, Error};
 use phalanx_host::PROTOCOLS;
+use phalanx_operator::binding_replay::NewBinding;
 use phalanx_operator::replay_check::ReplayCheck;
 use phalanx_operator::whole_topics::{Coverage, KeptBinding};
 use serde::Serialize;
 
-use super::partitioned::{
-    PartitionedTopic, annotations_to_create, annotations_to_widen, has_child, note_replay, split_name,
-};
+use super::partitioned::{PartitionedTopic, annotations_to_create, annotations_to_widen, split_name};
 use crate::annotations::{self, DeclaredAnnotations};
 use crate::args::{BindingCommand, CommonArgs, ConditionArgs, OutputFormat};
 use crate::command::queue::confirm;
 use crate::command::{connect, departures, object, with_hint_if_missing};
 use crate::terminal::messages::print;
-use crate::terminal::output::{Failure, Outcome, duration, millis, pairs, show, table, thousands};
+use crate::terminal::output::{Failure, Outcome, duration, millis, note, pairs, show, table, thousands};
 
 /// The state of a binding whose whole topic was deleted, and may be created again.
 const AWAITS_TOPIC: &str = "awaits-topic";
@@ -161,12 +160,9 @@ async fn run_in_topic(
             };
             let existing = existing.as_ref().map(|one| &one.annotations);
             let annotations = annotations_to_create(annotations.for_new(), coverage, existing);
-            let replays = from.is_some() && !has_child(&admin, &topic, Some(&name)).await?;
-            let mut made =
-                admin.create_binding_with(&topic, &name, &to, conditions, from, annotations).await?;
-            if replays {
-                note_replay(replay.warning(&topic).await);
-            }
+            let new =
+                NewBinding { topic: &topic, name: &name, target: &to, conditions, start: from, annotations };
+            let mut made = new.create(replay, &|text| note(&format!("phalanx: {text}"))).await?;
             if let wider @ Some(_) = annotations_to_widen(coverage, &made.annotations) {
                 made = admin
                     .update_binding_with(&topic, &name, made.conditions, wider, Some(made.version))

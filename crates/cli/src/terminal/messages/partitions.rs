@@ -6,6 +6,7 @@ use futures::{StreamExt as _, stream};
 use phalanx_client::{Consumer, FetchedMessage, Message, TopicLog, unix_ms};
 use phalanx_formats::escape::{escape, escape_body};
 use phalanx_host::PROTOCOLS;
+use phalanx_operator::messages::filter::RecordFilter;
 use serde_json::{Map, json};
 
 use crate::terminal::messages::print;
@@ -25,6 +26,14 @@ pub struct RecordFormat {
     pub output: OutputFormat,
     /// Whether text output includes headers.
     pub headers: bool,
+}
+
+/// A consumer that acknowledges automatically.
+pub struct Watched {
+    /// The consumer.
+    pub consumer: Consumer,
+    /// The filter that its records still have to pass, if its subscription has none.
+    pub filter: Option<RecordFilter>,
 }
 
 /// A position in one log.
@@ -59,23 +68,32 @@ pub async fn read(cursors: &mut Vec<LogCursor>, count: &mut u64, format: &Record
     }
 }
 
-/// Prints up to `count` deliveries of consumers that acknowledge automatically, or until a signal comes. It
-/// counts down, so that after a cancellation the next call continues.
+/// Prints up to `count` deliveries, or records that pass a filter, or until a signal comes. It counts down,
+/// so that after a cancellation the next call continues.
 pub async fn watch(
-    consumers: &mut [Consumer],
+    consumers: &mut [Watched],
     count: &mut u64,
     format: &RecordFormat,
     stop: &mut StopSignals,
 ) -> Outcome {
-    let mut deliveries = stream::select_all(consumers);
+    let mut deliveries = stream::select_all(consumers.iter_mut().map(|Watched { consumer, filter }| {
+        let filter = filter.as_ref();
+        consumer.map(move |delivery| (delivery, filter))
+    }));
     while *count > 0 {
         let delivery = tokio::select! {
             delivery = deliveries.next() => delivery,
             () = stop.wait() => break,
         };
-        let delivery = delivery.ok_or_else(|| Failure::new("the consumers were closed"))??;
-        output::write_stdout(&print::delivery(&delivery, format.output, format.headers)?)?;
-        *count -= 1;
+        let (delivery, filter) = delivery.ok_or_else(|| Failure::new("the consumers were closed"))?;
+        let delivery = delivery?;
+        let packed = filter.and_then(|_| PROTOCOLS.unpack(delivery.message()));
+        let records = packed.unwrap_or_else(|| Box::new(std::iter::once(delivery.message().clone())));
+        let wanted = records.filter(|record| filter.is_none_or(|filter| filter.matches(&delivery, record)));
+        for record in wanted.take(usize::try_from(*count).unwrap_or(usize::MAX)) {
+            output::write_stdout(&print::record_of(&delivery, &record, format.output, format.headers)?)?;
+            *count -= 1;
+        }
     }
     Ok(())
 }

@@ -50,6 +50,16 @@ fn write_one(
 
 /// Formats a delivery: as a line for people, as a JSON line, or as its bare body and a newline.
 pub fn delivery(delivery: &Delivery, output: OutputFormat, headers: bool) -> Result<Vec<u8>, Failure> {
+    record_of(delivery, delivery.message(), output, headers)
+}
+
+/// Formats one of the records that a delivery holds, like [`delivery`].
+pub fn record_of(
+    delivery: &Delivery,
+    record: &Message,
+    output: OutputFormat,
+    headers: bool,
+) -> Result<Vec<u8>, Failure> {
     let mut page = Vec::new();
     let text = |page: &mut Vec<u8>, message: &Message| {
         let attempt = delivery.attempt();
@@ -60,7 +70,7 @@ pub fn delivery(delivery: &Delivery, output: OutputFormat, headers: bool) -> Res
             page.extend_from_slice(format!("\n    group state: {state}").as_bytes());
         }
     };
-    write(&mut page, delivery.message(), output, &|| delivery_fields(delivery), &text)?;
+    write(&mut page, record, output, &|| delivery_fields(delivery), &text)?;
     Ok(page)
 }
 
