@@ -1,5 +1,6 @@
 //! Exports messages as JSON lines, which are lossless, or as CSV for spreadsheets.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime};
 
 use base64::Engine as _;
@@ -9,7 +10,7 @@ use serde_json::{Map, Value, json};
 
 use crate::messages::MessageView;
 use crate::messages::body::{DECOMPRESSED_BYTES_MAX, decompress};
-use crate::messages::json::text_or_base64;
+use crate::messages::json::header_or_property;
 
 /// The byte order mark tells Excel that the file is UTF-8.
 const CSV_HEAD: &str = "\u{feff}sequence,partition,offset,time,message_id,group,routing_key,content_type,\
@@ -85,10 +86,16 @@ pub fn add_view(object: &mut Map<String, Value>, message: &Message, view: &Messa
 }
 
 fn properties(view: &MessageView) -> Map<String, Value> {
+    named_values(view.properties.iter().map(|property| (&property.name, &property.value)))
+}
+
+/// Of several values with one name, the first counts.
+fn named_values(values: impl Iterator<Item = (impl AsRef<str>, impl AsRef<[u8]>)>) -> Map<String, Value> {
     let mut object = Map::new();
-    for property in &view.properties {
-        if !object.contains_key(&property.name) {
-            text_or_base64(&mut object, &property.name, &property.value);
+    let mut seen = BTreeSet::new();
+    for (name, value) in values {
+        if seen.insert(name.as_ref().to_owned()) {
+            header_or_property(&mut object, name.as_ref(), value.as_ref());
         }
     }
     object
@@ -108,8 +115,7 @@ fn write_csv(output: &mut Vec<u8>, row: &ExportRow<'_>) {
         .or_else(plain)
         .filter(|(_, text)| !text.contains('\0'))
         .unwrap_or_else(|| ("base64", STANDARD.encode(&message.body)));
-    let mut headers = Map::new();
-    view.headers(message).for_each(|(name, value)| text_or_base64(&mut headers, name, value));
+    let headers = named_values(view.headers(message));
     let letter = view.dead_letter.clone().unwrap_or_default();
     let time = SystemTime::UNIX_EPOCH + Duration::from_millis(unix_ms(row.time).min(TIME_MS_MAX));
     let record =
@@ -162,6 +168,19 @@ mod tests {
         let mut output = Vec::new();
         write_text_cell(&mut output, text);
         String::from_utf8(output).unwrap()
+    }
+
+    #[test]
+    fn a_name_that_ends_in_base64_keeps_its_text_and_hides_no_other_value() {
+        let values: [(&str, &[u8]); 3] = [("a", b"\xff"), ("a_base64", b"x"), ("b_base64", b"y")];
+        let expected = json!({
+            "a_base64": "/w==",
+            "a_base64_base64": "eA==",
+            "b_base64": "y",
+            "b_base64_base64": "eQ==",
+        });
+        assert_eq!(Value::Object(named_values(values.into_iter())), expected);
+        assert_eq!(Value::Object(named_values(values.into_iter().rev())), expected);
     }
 
     #[test]

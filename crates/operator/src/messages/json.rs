@@ -16,19 +16,23 @@ pub fn message(object: &mut Map<String, Value>, message: &Message) {
     object.insert("priority".to_owned(), json!(message.priority));
     let mut headers = Map::new();
     for (name, header) in &message.headers {
-        if name.ends_with("_base64") {
-            // The text alone would be read back as the encoded value of another header. Programs read it
-            // under its own name, so it stays there unless such a header needs that name.
-            headers.insert(format!("{name}_base64"), json!(STANDARD.encode(header)));
-            if let Ok(text) = str::from_utf8(header) {
-                headers.entry(name).or_insert_with(|| json!(text));
-            }
-        } else {
-            text_or_base64(&mut headers, name, header);
-        }
+        header_or_property(&mut headers, name, header);
     }
     let headers = if headers.is_empty() { Value::Null } else { Value::Object(headers) };
     object.insert("headers".to_owned(), headers);
+}
+
+/// Like [`text_or_base64`], for a name that a sender has chosen, and that may itself end in `_base64`.
+pub(crate) fn header_or_property(object: &mut Map<String, Value>, name: &str, bytes: &[u8]) {
+    if !name.ends_with("_base64") {
+        return text_or_base64(object, name, bytes);
+    }
+    // The text alone would be read as the encoded value of another name. Programs read it under its own name,
+    // so it stays there unless such a value needs that name.
+    object.insert(format!("{name}_base64"), json!(STANDARD.encode(bytes)));
+    if let Ok(text) = str::from_utf8(bytes) {
+        object.entry(name).or_insert_with(|| json!(text));
+    }
 }
 
 /// The string fields of a message, with their names.
