@@ -5,7 +5,7 @@
 use std::fmt;
 use std::sync::LazyLock;
 
-use phalanx_client::{Declaration, QueueSettings, SubscriptionSettings, TopicSettings};
+use phalanx_client::{QueueSettings, SubscriptionSettings, TopicSettings};
 use phalanx_formats::settings::{SETTINGS, SettingValues, Value, settings_of};
 use serde::de::{DeserializeSeed, Error as _, MapAccess, Visitor};
 use serde::ser::SerializeMap;
@@ -13,7 +13,6 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::declaration::{DECLARATION, DeclarationForm};
 use super::{DeclaredPolicy, DeclaredQueue, DeclaredSource, DeclaredStandalone, DeclaredTopic};
-use crate::annotations::DeclaredAnnotations;
 
 const NAME: &str = "name";
 const ANNOTATIONS: &str = "annotations";
@@ -173,23 +172,13 @@ impl<'de> DeserializeSeed<'de> for KeyOf {
 
 impl Serialize for DeclaredQueue {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        let mut table = begin_table(
-            to,
-            &self.name,
-            &self.settings,
-            self.annotations.as_ref(),
-            self.declaration.as_ref(),
-        )?;
-        if let Some(neighbour) = &self.colocate_with {
-            table.serialize_entry(COLOCATE_WITH, neighbour)?;
-        }
-        table.end()
+        begin_stored(to, self)?.end()
     }
 }
 
 impl Serialize for DeclaredPolicy {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        let mut table = begin_table(to, &self.name, &self.settings, None, None)?;
+        let mut table = begin_table(to, &self.name, &self.settings)?;
         table.serialize_entry(PATTERN, &self.pattern)?;
         table.serialize_entry(PRECEDENCE, &self.precedence)?;
         table.end()
@@ -198,8 +187,7 @@ impl Serialize for DeclaredPolicy {
 
 impl Serialize for DeclaredStandalone {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        let DeclaredQueue { name, settings, annotations, declaration, .. } = &self.subscription;
-        let mut table = begin_table(to, name, settings, annotations.as_ref(), declaration.as_ref())?;
+        let mut table = begin_stored(to, &self.subscription)?;
         table.serialize_entry(TOPIC, &self.source.topic)?;
         if !self.source.namespace.is_empty() {
             table.serialize_entry(TOPIC_NAMESPACE, &self.source.namespace)?;
@@ -210,16 +198,9 @@ impl Serialize for DeclaredStandalone {
 
 impl Serialize for DeclaredTopic {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        let mut table = begin_table(
-            to,
-            &self.name,
-            &self.settings,
-            self.annotations.as_ref(),
-            self.declaration.as_ref(),
-        )?;
-        if let Some(neighbour) = &self.colocate_with {
-            table.serialize_entry(COLOCATE_WITH, neighbour)?;
-        }
+        let Self { name, settings, annotations, colocate_with, declaration, .. } = self.alone();
+        let mut table =
+            begin_stored(to, &DeclaredQueue { name, settings, annotations, colocate_with, declaration })?;
         if self.is_external {
             table.serialize_entry(EXTERNAL, &true)?;
         }
@@ -237,19 +218,26 @@ fn begin_table<S: Serializer>(
     to: S,
     name: &str,
     settings: &SettingValues,
-    annotations: Option<&DeclaredAnnotations>,
-    declaration: Option<&Declaration>,
 ) -> Result<S::SerializeMap, S::Error> {
     let mut table = to.serialize_map(None)?;
     table.serialize_entry(NAME, name)?;
     for (setting, value) in settings.iter() {
         table.serialize_entry(setting.key, value)?;
     }
-    if let Some(annotations) = annotations {
+    Ok(table)
+}
+
+/// Begins the table of a queue, topic or subscription with the keys that they share.
+fn begin_stored<S: Serializer>(to: S, one: &DeclaredQueue) -> Result<S::SerializeMap, S::Error> {
+    let mut table = begin_table(to, &one.name, &one.settings)?;
+    if let Some(annotations) = &one.annotations {
         table.serialize_entry(ANNOTATIONS, annotations)?;
     }
-    if let Some(declaration) = declaration {
+    if let Some(declaration) = &one.declaration {
         table.serialize_entry(DECLARATION, &DeclarationForm::of(declaration))?;
+    }
+    if let Some(neighbour) = &one.colocate_with {
+        table.serialize_entry(COLOCATE_WITH, neighbour)?;
     }
     Ok(table)
 }
