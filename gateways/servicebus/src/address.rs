@@ -71,6 +71,13 @@ impl EntityPath {
         Self { name: topic.to_owned(), subscription: Some(name.to_owned()) }
     }
 
+    pub(crate) fn to_lowercase(&self) -> Self {
+        Self {
+            name: self.name.to_lowercase(),
+            subscription: self.subscription.as_deref().map(str::to_lowercase),
+        }
+    }
+
     /// What Phalanx calls the entity if this gateway creates it.
     pub(crate) fn engine_name(&self) -> String {
         match &self.subscription {

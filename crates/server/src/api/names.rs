@@ -96,6 +96,7 @@ fn check_creation(
         kind: create.kind,
         settings: create.settings.clone(),
         annotations: annotations.clone(),
+        declaration: create.declaration.clone(),
         ..QueueEntry::default()
     })
 }

@@ -2,7 +2,7 @@
 
 use phalanx_levels::Traits;
 use phalanx_proto::v1;
-use phalanx_state_machine::catalog::QueueEntry;
+use phalanx_state_machine::catalog::{Catalog, QueueEntry};
 pub use phalanx_state_machine::command::QueueKind;
 pub use phalanx_state_machine::recogniser::TOPIC_TREE_NAME;
 use phalanx_state_machine::recogniser::{is_of_older_gateway, traits_of};
@@ -43,4 +43,10 @@ impl Recognition {
             traits: row.traits().iter().filter(|one| !native.has(*one)).collect(),
         }
     }
+}
+
+/// The objects, by kind and name, that `name` is another spelling of if they ignore case (ADR 0097).
+#[must_use]
+pub fn objects_spelled_as(name: &str) -> Vec<(QueueKind, String)> {
+    Catalog::rows_spelled_as(name)
 }

@@ -7,8 +7,8 @@ use base64::engine::general_purpose::STANDARD;
 use http::HeaderValue;
 use phalanx_client::AccessAction::{Browse, Manage, Observe, Receive, Send, Subscribe};
 use phalanx_client::{
-    Access, AccessAction, AccessNames, AccessQuestion, AccessRule, Admin, Annotations, QueueSettings,
-    SubscriptionSettings, TopicSettings,
+    Access, AccessAction, AccessNames, AccessQuestion, AccessRule, Admin, Annotations, Declaration,
+    QueueSettings, SubscriptionSettings, TopicSettings, Trait,
 };
 use phalanx_levels::Feature;
 use phalanx_proto::v1;
@@ -124,9 +124,10 @@ async fn after_an_upgrade_from_any_level_only_entities_ignore_case() {
         }
         // The leader refuses these before the catalog does.
         root.create_queue("JOBS", QueueSettings::default()).await.unwrap();
+        let of_entities = root.declaring(Declaration::new("servicebus", "queue", [Trait::IgnoresCase]));
         for refusal in [
             root.create_queue("Pay", QueueSettings::default()).await.unwrap_err(),
-            root.create_queue_with("jobs", QueueSettings::default(), mark()).await.unwrap_err(),
+            of_entities.create_queue_with("jobs", QueueSettings::default(), mark()).await.unwrap_err(),
             client.records().put("mq.alias", "PAY", "queue:JOBS", None).await.unwrap_err(),
         ] {
             assert!(refusal.to_string().contains("another spelling"), "{refusal}");

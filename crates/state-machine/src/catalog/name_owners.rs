@@ -4,6 +4,9 @@
 //! `orders`, or from an alias `Orders`, while the running ones stayed. Only creations are checked: rows that
 //! are older than this rule may share a name.
 //!
+//! In the opposite order no link changes its object, and the two only share a path. That is refused only for
+//! an entity that is declared to ignore case, so that an older pair can be copied.
+//!
 //! The refusal is `Invalid`, because callers take `AlreadyExists` to mean that their object is there.
 
 use phalanx_levels::Trait;
@@ -19,6 +22,11 @@ impl QueueEntry {
     fn ignores_case(&self) -> bool {
         self.traits().has(Trait::IgnoresCase) || self.has_entity_mark()
     }
+
+    /// Whether a new row needs all spellings of its name for itself. A dead-letter queue has those of its source.
+    fn claims_all_spellings(&self) -> bool {
+        self.traits().has(Trait::IgnoresCase) && source_of(&self.name) == self.name
+    }
 }
 
 impl Catalog {
@@ -29,15 +37,29 @@ impl Catalog {
         Self { admits_shared_names: true, ..Self::new() }
     }
 
+    /// The rows, by kind and name, that `name` is another spelling of if they ignore case.
+    #[must_use]
+    pub fn rows_spelled_as(name: &str) -> Vec<(QueueKind, String)> {
+        let kinds = [QueueKind::Queue, QueueKind::Topic, QueueKind::Subscription];
+        let others = names_meant_by(name).into_iter().filter(|meant| meant != name);
+        let rows = others.flat_map(|meant| {
+            kinds.map(|kind| QueueEntry { kind: kind.into(), name: meant.clone(), ..QueueEntry::default() })
+        });
+        rows.filter(|row| is_spelling_of(name, row)).map(|row| (row.kind(), row.name)).collect()
+    }
+
     /// Checks that a new row, and its parts, neither take a name from another object nor share one with it.
     ///
     /// # Errors
     /// The error names the other object.
     pub fn check_name_is_free(&self, new: &QueueEntry) -> Result<(), Rejection> {
+        let QueueEntry { namespace, name, .. } = new;
+        if new.claims_all_spellings() && !is_in_lower_case(new) {
+            return Err(invalid(format!("{name:?} is declared to ignore case, so write it in lower case")));
+        }
         if self.admits_shared_names {
             return Ok(());
         }
-        let QueueEntry { namespace, name, .. } = new;
         if self.is_alias(namespace, name) {
             return Err(invalid(format!(
                 "{name:?} is the name of an alias: use its target, or delete it first"
@@ -47,13 +69,10 @@ impl Catalog {
         for (part, _) in new.parts() {
             self.check_is_no_spelling(namespace, &part.to_string(), &|_| true)?;
         }
-        if !new.ignores_case() || source_of(name) != name {
+        if !new.claims_all_spellings() {
             return Ok(());
         }
-        if !is_in_lower_case(new) && new.traits().has(Trait::IgnoresCase) {
-            return Err(invalid(format!("{name:?} is declared to ignore case, so write it in lower case")));
-        }
-        let alias = self.alias_in_any_case(namespace, name).filter(|_| is_in_lower_case(new));
+        let alias = self.alias_in_any_case(namespace, name);
         alias.map_or(Ok(()), |alias| Err(would_share(name, "alias", &alias)))
     }
 
@@ -76,7 +95,7 @@ impl Catalog {
     ) -> Result<(), Rejection> {
         let QueueEntry { namespace, name, .. } = new;
         self.check_is_no_spelling(namespace, name, counts)?;
-        if !new.ignores_case() || source_of(name) != name {
+        if !new.claims_all_spellings() {
             return Ok(());
         }
         let uids = self.namespaces.get(namespace).into_iter().flat_map(|names| names.spellings.like(name));
@@ -97,24 +116,14 @@ impl Catalog {
             return Ok(());
         }
         let mut rows = names_meant_by(name).into_iter().filter_map(|meant| self.lookup(namespace, &meant));
-        let owner = rows.find(|row| {
-            !row.is_deleted() && counts(row) && is_spelling_of(name, row) && self.is_used_in_any_case(row)
-        });
+        let owner = rows
+            .find(|row| !row.is_deleted() && counts(row) && is_spelling_of(name, row) && row.ignores_case());
         let Some(owner) = owner else { return Ok(()) };
         Err(invalid(format!(
             "the name is taken in another spelling: {name:?} belongs to the {} {:?}, which ignores case",
             owner.kind().noun(),
             owner.name
         )))
-    }
-
-    /// Clients that ignore case also use the queues and topics of others. Their receivers leave a dead-letter
-    /// queue or a subscription there, and would be stranded like those of an entity.
-    fn is_used_in_any_case(&self, row: &QueueEntry) -> bool {
-        let dead_letter_queue = self.lookup(&row.namespace, &format!("{}{OWN_DEAD_LETTER_SUFFIX}", row.name));
-        let subscriptions = self.subscriptions(row).filter(|one| one.kind() == QueueKind::Subscription);
-        let mut rows = std::iter::once(row).chain(dead_letter_queue).chain(subscriptions);
-        rows.any(|one| one.ignores_case() && !one.is_deleted())
     }
 }
 

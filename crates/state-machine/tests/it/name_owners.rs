@@ -84,7 +84,7 @@ fn record(kind: &str, key: &str) -> CommandKind {
 }
 
 #[test]
-fn an_entity_and_another_spelling_of_its_path_exclude_each_other_in_both_orders() {
+fn an_entity_and_another_spelling_of_its_path_exclude_each_other_unless_an_older_entity_comes_second() {
     for (kind, name, other_kind, other, is_same) in [
         (Queue, "orders", Queue, "Orders", true),
         (Queue, "orders", Topic, "ORDERS", true),
@@ -104,9 +104,13 @@ fn an_entity_and_another_spelling_of_its_path_exclude_each_other_in_both_orders(
         (Queue, "orders", Queue, "orders/$deadletterqueue", false),
         (Queue, "orders", Queue, "Orders.fifo", false),
     ] {
-        for owner in [entity(kind, name), older_entity(kind, name)] {
+        let is_predicted = Catalog::rows_spelled_as(other).contains(&(kind, name.to_owned()));
+        assert_eq!(is_predicted, is_same, "{other}");
+        let older = older_entity(kind, name);
+        for owner in [&entity(kind, name), &older] {
             let other = plain(other_kind, other);
-            for (first, second) in [(&owner, &other), (&other, &owner)] {
+            for (first, second) in [(owner, &other), (&other, owner)] {
+                let is_same = is_same && *second != older;
                 let mut driver = cluster(LEVEL);
                 driver.apply(vec![plain(Topic, "t"), plain(Topic, "Up")]);
                 let created = row(driver.one(first.clone()));
@@ -139,13 +143,11 @@ fn a_deletion_frees_all_spellings_and_plain_objects_may_differ_only_in_case() {
 }
 
 #[test]
-fn a_part_takes_no_path_and_a_topic_keeps_its_own_while_it_has_an_entity() {
+fn a_part_takes_no_path() {
     let mut driver = cluster(LEVEL);
-    driver.apply(vec![entity(Queue, "wide~2of2"), plain(Topic, "news"), entity(Subscription, "news/all")]);
+    row(driver.one(entity(Queue, "wide~2of2")));
     let wide = create_with("Wide", QueueSettings { parts: 2, ..QueueSettings::default() });
-    for taken in [wide, plain(Topic, "News")] {
-        assert!(invalid(driver.one(taken)).contains(TAKEN));
-    }
+    assert!(invalid(driver.one(wide)).contains(TAKEN));
 }
 
 #[test]
@@ -179,17 +181,17 @@ fn below_the_level_a_replica_agrees_with_older_ones_and_their_pairs_stay() {
 #[test]
 fn a_restore_brings_back_an_older_pair_but_makes_no_new_one() {
     let mut old = older_cluster();
-    old.apply(vec![older_entity(Queue, "orders"), create("Orders")]);
-    for meanwhile in ["other", "ORDERS"] {
+    old.apply(vec![older_entity(Queue, "orders"), create("Orders"), create("Jobs")]);
+    for meanwhile in ["other", "jobs"] {
         let mut driver = cluster(LEVEL);
         let begun = driver.one(CommandKind::BeginRestore(BeginRestore { uid_count: 9 }));
         let Reply::Restoring { uids_above } = begun else { panic!("{begun:?}") };
-        row(driver.one(create(meanwhile)));
+        row(driver.one(entity(Queue, meanwhile)));
         let replies = catalog(&old).queues().map(|entry| {
             let entries = vec![QueueEntry { uid: entry.uid + uids_above, ..entry.clone() }];
             driver.one(CommandKind::NameRestored(NameRestored { uids_above, entries, ..Default::default() }))
         });
-        assert_eq!(replies.filter(|reply| *reply == Reply::Done).count() == 2, meanwhile == "other");
+        assert_eq!(replies.filter(|reply| *reply == Reply::Done).count() == 3, meanwhile == "other");
     }
 }
 

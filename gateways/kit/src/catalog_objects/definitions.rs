@@ -73,6 +73,7 @@ impl CatalogObjects {
         let overlays = self.take_overlays(&mut definition)?;
         let id = viewer.id(&definition.kind, &definition.name);
         let current = self.find(&viewer, &id.kind, &id.name).await?;
+        let current = current.filter(|entry| !is_namesake(entry, &definition));
         // `--prune` would not know the object by this definition, and delete it.
         if let Some(Entry { object, file_form, .. }) = &current {
             if *file_form == FileForm::Native {
@@ -182,6 +183,14 @@ impl CatalogObjects {
         }
         Ok(changed)
     }
+}
+
+/// Whether the definition says that it is stored under another spelling than the object which its name finds.
+fn is_namesake(found: &Entry, definition: &Definition) -> bool {
+    let rows = found.object.stored.first().zip(definition.stored.first());
+    rows.is_some_and(|(found, meant)| {
+        found.name() != meant.name() && found.name().to_lowercase() == meant.name()
+    })
 }
 
 impl NativeRow {

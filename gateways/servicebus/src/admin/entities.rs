@@ -33,6 +33,7 @@ pub(super) async fn put(call: &Call, path: &EntityPath) -> Outcome {
         .await?;
     let entity = if call.is_update() {
         let current = read_allowed(call, path, AccessAction::Manage).await?;
+        entity::require_unambiguous(&call.scope, path, &current).await?;
         if dotnet::is_caller(call.request.headers()) {
             dotnet::replace_placeholders(&mut definition, &current.properties)?;
         }
@@ -45,6 +46,7 @@ pub(super) async fn put(call: &Call, path: &EntityPath) -> Outcome {
 
 pub(super) async fn delete(call: &Call, path: &EntityPath) -> Outcome {
     let entity = read_allowed(call, path, AccessAction::Manage).await?;
+    entity::require_unambiguous(&call.scope, path, &entity).await?;
     entity::delete(&call.scope, &entity).await?;
     Ok(atom::empty_response())
 }

@@ -63,7 +63,7 @@ fn read_entity(object: &Object<'_>, kind: EntityKind, topic: Option<&str>) -> Re
         None => EntityPath::new(name.trim()),
     };
     let mut definition = Definition::new(kind, path);
-    definition.allows_missing_targets = true;
+    definition.is_from_file = true;
     fill(&mut definition, object).map_err(|error| about(&definition, &error))?;
     Ok(definition)
 }

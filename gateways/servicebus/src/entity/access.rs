@@ -5,8 +5,7 @@ use std::sync::Arc;
 use phalanx_client::AccessAction;
 use phalanx_levels::Feature;
 
-use super::spellings::hold_spellings;
-use super::{Entity, EntityKind, find, resolve};
+use super::{Entity, find, resolve};
 use crate::address::{Address, EntityPath};
 use crate::{Condition, Error, Scope};
 
@@ -19,13 +18,7 @@ pub(crate) async fn authorized(
 ) -> Result<Arc<Entity>, Error> {
     let found = resolve(scope, address).await;
     match &found {
-        Ok(entity) => {
-            scope.require(action, &entity.name, operation)?;
-            let is_use = matches!(action, AccessAction::Send | AccessAction::Receive);
-            if is_use && entity.kind == EntityKind::Queue && entity.name != address.entity.name {
-                Box::pin(hold_spellings(scope, entity)).await;
-            }
-        }
+        Ok(entity) => scope.require(action, &entity.name, operation)?,
         Err(error) if matches!(error.condition, Condition::NotFound | Condition::NotAllowed) => {
             scope.require(action, &address.entity.engine_name(), operation)?;
         }

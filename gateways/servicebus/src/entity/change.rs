@@ -4,7 +4,7 @@
 //! acts in its own name, because the engine would also require permissions on the dead-letter queue.
 
 use futures::future::BoxFuture;
-use phalanx_client::{AccessAction, Annotations, Error as ClientError};
+use phalanx_client::{AccessAction, Annotations, Declaration, Error as ClientError};
 use phalanx_levels::Feature;
 
 use super::{
@@ -28,7 +28,7 @@ pub(crate) async fn create(scope: &Scope, definition: &Definition) -> Result<Ent
     let Definition { kind, path, .. } = definition;
     definition.check_name()?;
     let properties = definition.properties(scope.state.settings.tier, None)?;
-    let (topic, name) = admit_creation(scope, path).await?;
+    let (topic, name) = admit_creation(scope, &definition.lookup_path()).await?;
     let mut settings = EngineSettings::new(*kind, &properties);
     TargetRules::of(scope, &properties).write(&mut settings);
     let write_id = format!("{:016x}", rand::random::<u64>());
@@ -36,12 +36,12 @@ pub(crate) async fn create(scope: &Scope, definition: &Definition) -> Result<Ent
     settings.set_ttl_retroactive(scope);
     complete(scope, definition, &name, &properties, &mut settings, &mut annotations).await?;
     if *kind == EntityKind::Topic {
-        return insert(scope, path, &name, settings, annotations).await;
+        return insert(scope, definition, &name, settings, annotations).await;
     }
     let target = admit_target(scope, definition, properties.forward_dead_letters_to.as_deref()).await?;
     let queue = dead_letter::ensure(scope, path, &name, &topic, &properties, target.clone()).await?;
     settings.set_dead_letter(&queue.name, properties.dead_letter_on_expiry);
-    let created = insert(scope, path, &name, settings, annotations).await;
+    let created = insert(scope, definition, &name, settings, annotations).await;
     match created.as_ref().map_err(|error| error.condition) {
         Ok(_) => dead_letter::align(scope, &queue, None, &properties, target).await?,
         // The entity exists, or may yet.
@@ -53,7 +53,7 @@ pub(crate) async fn create(scope: &Scope, definition: &Definition) -> Result<Ent
 
 pub(crate) async fn update(scope: &Scope, definition: &Definition) -> Result<Entity, Error> {
     require_level(scope)?;
-    let path = &definition.path;
+    let path = &definition.lookup_path();
     let updated =
         until_unchanged(scope, path, &|entity| Box::pin(try_update(scope, definition, entity))).await;
     forget(scope, path);
@@ -241,7 +241,7 @@ pub(crate) async fn admit_target(
     let found = find(scope, &EntityPath::new(target)).await?;
     let name = found.as_ref().map_or_else(|| target.to_lowercase(), |found| found.name.clone());
     scope.require(AccessAction::Send, &name, "servicebus.ForwardTo")?;
-    if found.is_none() && !definition.allows_missing_targets {
+    if found.is_none() && !definition.is_from_file {
         return Err(Error::argument(format!("There is no queue or topic '{target}' to forward to.")));
     }
     Ok(Some(name))
@@ -249,18 +249,48 @@ pub(crate) async fn admit_target(
 
 async fn insert(
     scope: &Scope,
-    path: &EntityPath,
+    definition: &Definition,
     name: &str,
     settings: EngineSettings,
     annotations: Annotations,
 ) -> Result<Entity, Error> {
-    let admin = scope.own_client().admin().declaring(match settings {
+    let path = &definition.path;
+    let declaration = match settings {
         EngineSettings::Queue(_) => declarations::queue(),
         EngineSettings::Topic(_) => declarations::topic(),
         EngineSettings::Subscription(_) => declarations::subscription(),
-    });
+    };
+    let create_as = |declaration| {
+        Box::pin(create_object(scope, declaration, path, name, settings.clone(), annotations.clone()))
+    };
+    let mut created = create_as(declaration).await;
+    // Only an older entity may share its path with another spelling (ADR 0097). Any other cause of the refusal
+    // holds for the second attempt too.
+    if definition.is_from_file && matches!(created, Err(ClientError::Invalid { .. })) {
+        created = create_as(Declaration::recognised()).await;
+    }
+    forget(scope, path);
+    match created {
+        Err(ClientError::AlreadyExists { .. }) if find(scope, path).await?.is_some() => {
+            Err(already_exists(path))
+        }
+        // An earlier entity of this name is being deleted.
+        Err(ClientError::AlreadyExists { message }) => Err(Error::new(Condition::ServerBusy, message)),
+        created => created?,
+    }
+}
+
+async fn create_object(
+    scope: &Scope,
+    declaration: Declaration,
+    path: &EntityPath,
+    name: &str,
+    settings: EngineSettings,
+    annotations: Annotations,
+) -> Result<Result<Entity, Error>, ClientError> {
+    let admin = scope.own_client().admin().declaring(declaration);
     let admin = admin.extended();
-    let created = match settings {
+    match settings {
         EngineSettings::Queue(settings) => {
             let beside = settings.dead_letter.clone().unwrap_or_default();
             admin.create_queue(name, &beside, settings, annotations).await.map(Entity::of_queue)
@@ -273,15 +303,6 @@ async fn insert(
             let created = admin.create_subscription(topic, own, settings, None, annotations).await;
             created.map(|subscription| Entity::of_subscription(subscription, &path.name))
         }
-    };
-    forget(scope, path);
-    match created {
-        Err(ClientError::AlreadyExists { .. }) if find(scope, path).await?.is_some() => {
-            Err(already_exists(path))
-        }
-        // An earlier entity of this name is being deleted.
-        Err(ClientError::AlreadyExists { message }) => Err(Error::new(Condition::ServerBusy, message)),
-        created => created?,
     }
 }
 

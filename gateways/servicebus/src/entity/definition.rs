@@ -24,8 +24,10 @@ pub(crate) struct Definition {
     pub(crate) filter: Option<String>,
     /// Annotations to add to the entity's existing ones.
     pub(crate) annotations: Annotations,
-    /// Whether it may forward to an entity that is created after it.
-    pub(crate) allows_missing_targets: bool,
+    /// An entity of a file may forward to one that is created after it, and may be half of an older pair.
+    pub(crate) is_from_file: bool,
+    /// Whether it means the entity in lower case, also if another object has the name as it is written.
+    pub(crate) is_in_lower_case: bool,
     pub(super) values: Vec<(&'static Property, String)>,
 }
 
@@ -37,9 +39,15 @@ impl Definition {
             authorization_rules: None,
             filter: None,
             annotations: Annotations::new(),
-            allows_missing_targets: false,
+            is_from_file: false,
+            is_in_lower_case: false,
             values: Vec::new(),
         }
+    }
+
+    /// The path that finds the entity.
+    pub(crate) fn lookup_path(&self) -> EntityPath {
+        if self.is_in_lower_case { self.path.to_lowercase() } else { self.path.clone() }
     }
 
     /// Sets a property by its name in any case. An empty text leaves it unset.

@@ -1,4 +1,7 @@
-//! Finds and lists entities. A name is tried as it is written, and then in lower case.
+//! Finds and lists entities. A name is tried as it is written, and in lower case.
+//!
+//! Other protocols may have both `jobs` and `Jobs`. The path `Jobs` then means the older one, so that no new
+//! object takes the senders away from running receivers (ADR 0097).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +14,6 @@ use ring::aead::LessSafeKey;
 
 use super::dead_letter::{self};
 use super::definition::NAME_BYTES_MAX;
-use super::spellings::{HeldSpellings, held_spellings};
 use super::{EngineSettings, Entity, EntityKind, Properties, spelled};
 use crate::address::{Address, EntityPath};
 use crate::{Condition, Error, Scope};
@@ -32,7 +34,6 @@ pub(crate) struct Entities {
     /// Resolved entities, keyed by namespace and address.
     resolved: LookupCache<(Arc<str>, Address), Resolved>,
     pub(super) sealing_key: KeyCache<LessSafeKey>,
-    pub(super) held_spellings: HeldSpellings,
 }
 
 impl Default for Entities {
@@ -43,7 +44,7 @@ impl Default for Entities {
             Err(_) => Retention::KeepEarlier,
         };
         let resolved = LookupCache::new(ENTRIES_MAX, AGE_MAX, retention).counting_age_from_response();
-        Self { resolved, sealing_key: key_cache(), held_spellings: held_spellings() }
+        Self { resolved, sealing_key: key_cache() }
     }
 }
 
@@ -75,14 +76,52 @@ pub(crate) async fn read(scope: &Scope, path: &EntityPath) -> Result<Entity, Err
 
 pub(crate) async fn find(scope: &Scope, path: &EntityPath) -> Result<Option<Entity>, Error> {
     let admin = scope.own_client().admin();
+    let mut meant: Option<Entity> = None;
     for name in engine_names(path) {
-        match Box::pin(read_object(&admin, &name, path)).await {
-            Ok(None) => {}
-            Err(error) if error.condition == Condition::NotFound => {}
-            found => return found,
+        let other = match Box::pin(read_object(&admin, &name, path)).await {
+            Err(error) if error.condition == Condition::NotFound => None,
+            other => other?,
+        };
+        let Some(other) = other else { continue };
+        if meant.as_ref().is_none_or(|closer| other.hides(closer))
+            && has_topic_of(scope, &other, path).await?
+        {
+            meant = Some(other);
         }
     }
-    Ok(None)
+    Ok(meant)
+}
+
+/// Fails if the path means `meant`, and is the exact name of another object. Lists show both, so an update or a
+/// deletion could be for either.
+pub(crate) async fn require_unambiguous(
+    scope: &Scope,
+    path: &EntityPath,
+    meant: &Entity,
+) -> Result<(), Error> {
+    let Some(exact) = engine_names(path).into_iter().next().filter(|exact| *exact != meant.name) else {
+        return Ok(());
+    };
+    match Box::pin(read_object(&scope.own_client().admin(), &exact, path)).await {
+        Ok(Some(_)) => Err(Error::argument(format!(
+            "'{path}' means the older '{}', but another object has exactly that name. Write the path in lower \
+             case, or use the other object's protocol.",
+            meant.name
+        ))),
+        Err(error) if error.condition != Condition::NotFound => Err(error),
+        _ => Ok(()),
+    }
+}
+
+/// `false` for a subscription of a topic that an older object hides. It would get nothing from the senders
+/// that write the same path.
+async fn has_topic_of(scope: &Scope, found: &Entity, path: &EntityPath) -> Result<bool, Error> {
+    let Some((topic, _)) = found.topic_and_subscription().filter(|(topic, _)| *topic != topic.to_lowercase())
+    else {
+        return Ok(true);
+    };
+    let meant = Box::pin(find(scope, &EntityPath::new(&path.name))).await?;
+    Ok(meant.is_none_or(|meant| meant.name == topic))
 }
 
 /// Lists at most `count` of the queues that the caller may see, after skipping `skip`.
@@ -199,6 +238,7 @@ macro_rules! entity {
         settings.clone().read(&mut properties);
         Ok(Entity {
             kind: EntityKind::$kind,
+            is_recognised: $object.declaration().is_recognised,
             address: $path(&spelled(&$object.name, written)).into(),
             name: $object.base.$name,
             uid: $object.base.uid,
@@ -224,5 +264,11 @@ impl Entity {
     pub(crate) fn of_subscription(subscription: Extended<Subscription>, topic: &str) -> Result<Self, Error> {
         let path = |name: &str| EntityPath::of_subscription(topic, name);
         entity!(Subscription, subscription, queue, path)
+    }
+
+    /// Whether it keeps a path that is closer to the name of the other. Uids grow with each creation. Earlier
+    /// releases gave the path to the closer name, and the clients of their pairs rely on that.
+    fn hides(&self, closer: &Self) -> bool {
+        self.uid < closer.uid && !(self.is_recognised && closer.is_recognised)
     }
 }

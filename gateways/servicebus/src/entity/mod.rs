@@ -9,7 +9,6 @@ pub(crate) mod duration;
 mod lookup;
 mod properties;
 mod settings;
-mod spellings;
 mod table;
 mod targets;
 #[cfg(test)]
@@ -26,7 +25,8 @@ pub(crate) use change::{admit_target, create, delete, require_level, save, updat
 pub(crate) use dead_letter::{SOURCE_ANNOTATION, with_dead_letter_queue};
 pub(crate) use definition::Definition;
 pub(crate) use lookup::{
-    DELETING, Entities, find, forget, list_queues, list_subscriptions, list_topics, read, resolve,
+    DELETING, Entities, find, forget, list_queues, list_subscriptions, list_topics, read,
+    require_unambiguous, resolve,
 };
 pub use properties::Tier;
 pub(crate) use properties::{Properties, Status, written_name};
@@ -57,6 +57,8 @@ pub(crate) struct Entity {
     /// 0 for a sub-queue that does not exist in Phalanx.
     pub(crate) uid: u64,
     pub(crate) version: u64,
+    /// Whether it is from below feature level 11, or a copy of such an object.
+    pub(crate) is_recognised: bool,
     pub(crate) created: SystemTime,
     pub(crate) updated: SystemTime,
     pub(crate) properties: Properties,

@@ -6,7 +6,7 @@ use phalanx_gateway::catalog_objects::{Entry, Plan, Viewer, changed_keys};
 use phalanx_gateway::objects::{self, Field, ObjectError, Spec};
 use serde_json::Value;
 
-use super::{QUEUE, SUBSCRIPTION, TOPIC, keys};
+use super::{QUEUE, SUBSCRIPTION, TOPIC, find_written, keys};
 use crate::address::EntityPath;
 use crate::emulator::text_of;
 use crate::entity::{self, Definition, Entity, EntityKind, PROPERTIES, Properties, TargetRules, Tier};
@@ -62,7 +62,9 @@ pub(super) async fn plan<'a>(
 ) -> Result<Plan<'a>, ObjectError> {
     let mut definition = named(declared)?;
     let kind = definition.kind;
-    let path = definition.path.clone();
+    let is_stored_so = declared.stored.first().is_some_and(|row| row.name() == definition.path.engine_name());
+    definition.is_in_lower_case = is_stored_so || find_written(&scope, &declared.name).await?.is_some();
+    let path = definition.lookup_path();
     let managed = native_name(&scope, &path.name).await?;
     viewer.require(AccessAction::Manage, &Box::pin(entity::name_to_manage_at(&scope, &path)).await?)?;
     entity::require_level(&scope)?;
@@ -134,7 +136,7 @@ fn named(declared: &objects::Definition) -> Result<Definition, Error> {
         _ => return Err(Error::argument("the name must be TOPIC/Subscriptions/NAME")),
     };
     // Entities may forward to each other, so no order would fit.
-    definition.allows_missing_targets = true;
+    definition.is_from_file = true;
     definition.check_name()?;
     Ok(definition)
 }

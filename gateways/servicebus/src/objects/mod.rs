@@ -93,9 +93,10 @@ impl Catalog for EntityCatalog {
             let scope = scope_of(&self.0, viewer);
             let url =
                 Some(selection.search()).filter(|search| search.contains("://") || search.contains("/$"));
-            let mut found = match selection.name.or(url).or(selection.stored_name()) {
-                Some(name) => Vec::from_iter(find(&scope, name).await?),
-                None => list(&scope, viewer, selection.kind, selection.parent_name()).await?,
+            let mut found = match (selection.name, url.or(selection.stored_name())) {
+                (Some(name), _) => Vec::from_iter(find_by_id(&scope, name).await?),
+                (None, Some(name)) => Vec::from_iter(find(&scope, name).await?),
+                (None, None) => list(&scope, viewer, selection.kind, selection.parent_name()).await?,
             };
             let is_named = selection.name.or(url).is_some();
             found.retain(|one| one.kind.noun() == selection.kind && (is_named || one.is_of_service_bus()));
@@ -157,8 +158,9 @@ impl Catalog for EntityCatalog {
     fn remove<'a>(&'a self, viewer: &'a Viewer, object: &'a Object, is_preview: bool) -> Answer<'a, ()> {
         Box::pin(async move {
             let scope = scope_of(&self.0, viewer);
-            let entity =
-                find(&scope, &object.id.name).await?.ok_or_else(|| ObjectError::not_found(&object.id))?;
+            let entity = find_by_id(&scope, &object.id.name)
+                .await?
+                .ok_or_else(|| ObjectError::not_found(&object.id))?;
             viewer.require(AccessAction::Manage, entity.name_to_manage(&scope))?;
             if is_preview { Ok(()) } else { Ok(entity::delete(&scope, &entity).await?) }
         })
@@ -171,6 +173,24 @@ fn scope_of(state: &Arc<State>, viewer: &Viewer) -> Scope {
 
 fn id_of(viewer: &Viewer, entity: &Entity) -> ObjectId {
     viewer.id(entity.kind.noun(), &entity.address.entity.to_string())
+}
+
+/// Like [`find`], but the entity that is listed under this name wins. In an older pair, the name of the entity
+/// `Orders` is also that of another protocol's queue.
+async fn find_by_id(scope: &Scope, name: &str) -> Result<Option<Entity>, ObjectError> {
+    match find_written(scope, name).await? {
+        None => find(scope, name).await,
+        found => Ok(found),
+    }
+}
+
+/// The entity whose path was written exactly so at its creation, if that was not in lower case.
+async fn find_written(scope: &Scope, name: &str) -> Result<Option<Entity>, ObjectError> {
+    let Some(path) = EntityPath::parse(name).filter(|path| *path != path.to_lowercase()) else {
+        return Ok(None);
+    };
+    let found = find(scope, &path.to_lowercase().to_string()).await?;
+    Ok(found.filter(|one| one.is_of_service_bus() && one.address.entity == path))
 }
 
 /// Finds an entity by its path, URL or native name, or by those of its dead-letter queue, if the caller may
@@ -208,7 +228,7 @@ fn list<'a>(
 ) -> Answer<'a, Vec<Entity>> {
     Box::pin(async move {
         let topics: Vec<_> = match (kind, topic) {
-            (SUBSCRIPTION, Some(topic)) => Vec::from_iter(find(scope, topic).await?),
+            (SUBSCRIPTION, Some(topic)) => Vec::from_iter(find_by_id(scope, topic).await?),
             (_, Some(_)) => Vec::new(),
             (QUEUE, None) => {
                 return Ok(viewer.queues(None).await?.into_iter().flat_map(Entity::of_queue).collect());

@@ -1,13 +1,15 @@
 //! A path has one owner, whichever protocol asks for another spelling of it.
 
-use phalanx_client::{Annotations, Error, QueueSettings, SubscriptionSettings, TopicSettings};
+use std::time::Duration;
+
+use phalanx_client::{Annotations, Declaration, Error, QueueSettings, SubscriptionSettings, TopicSettings};
 use phalanx_gateway::Gateway as _;
 use phalanx_gateway::upgrade::LevelStep;
 use phalanx_gateway_servicebus::ServiceBusGateway;
 use phalanx_levels::LEVEL;
 
 use crate::administration::{call, update};
-use crate::support::{Fixture, entry, receiver, sender};
+use crate::support::{Fixture, entry, message, receiver, sender};
 
 fn assert_taken<T: std::fmt::Debug>(created: Result<T, Error>) {
     let is_taken =
@@ -41,20 +43,10 @@ async fn an_entity_is_refused_while_another_object_has_a_spelling_of_its_path() 
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_queue_of_another_protocol_keeps_its_path_once_it_has_a_dead_letter_queue() {
-    let fixture = Fixture::start().await;
-    let admin = fixture.native.admin();
-    admin.create_queue("jobs", QueueSettings::default()).await.unwrap();
-    let mut client = fixture.connect().await;
-    client.attach(receiver("Jobs/$DeadLetterQueue")).await.unwrap();
-    assert_taken(admin.create_queue("Jobs", QueueSettings::default()).await);
-}
-
-#[tokio::test(start_paused = true)]
 async fn an_older_pair_keeps_both_objects_in_use_and_is_named_in_the_preview() {
     let fixture = Fixture::start().await;
-    let admin = fixture.native.admin();
-    for name in ["Audit", "audit", "Orders", "orders"] {
+    let admin = fixture.native.admin().declaring(Declaration::recognised());
+    for name in ["Audit", "audit", "orders", "Orders"] {
         admin.create_queue_with(name, QueueSettings::default(), Annotations::new()).await.unwrap();
     }
     assert_eq!(update(&fixture, "orders", &entry("Queue", "")).await, 200);
@@ -68,19 +60,67 @@ async fn an_older_pair_keeps_both_objects_in_use_and_is_named_in_the_preview() {
     assert!(notes.len() == 1 && notes[0].text.contains("'Orders'"), "{notes:?}");
 }
 
+/// Sends through a new link, after the gateway has forgotten what it knew.
+async fn send(fixture: &Fixture, path: &str) {
+    tokio::time::sleep(Duration::from_secs(2)).await;
+    let mut client = fixture.connect().await;
+    let link = client.attach(sender(path)).await.unwrap();
+    client.send(link, &message("m")).await;
+}
+
 #[tokio::test(start_paused = true)]
-async fn a_link_under_another_spelling_holds_that_and_leaves_the_queue_as_it_is() {
+async fn a_path_keeps_its_queue_until_that_is_deleted() {
+    let expiring = QueueSettings { expires: Some(Duration::from_hours(1)), ..QueueSettings::default() };
+    let older = Declaration::recognised;
+    for (first, second, declaration) in [
+        ("jobs", "Jobs", Declaration::default()),
+        ("jobs", "Jobs", older()),
+        ("Jobs", "jobs", Declaration::default()),
+    ] {
+        let fixture = Fixture::start().await;
+        let admin = fixture.native.admin();
+        admin.declaring(declaration).create_queue(first, expiring.clone()).await.unwrap();
+        send(&fixture, "Jobs").await;
+        admin.create_queue(second, QueueSettings::default()).await.unwrap();
+        send(&fixture, "Jobs").await;
+        assert_eq!(admin.queue_info(first).await.unwrap().ready, 2);
+        assert_eq!(admin.list_queues().await.unwrap().len(), 2, "nothing is created to hold a spelling");
+        admin.delete_queue(first).await.unwrap();
+        send(&fixture, "Jobs").await;
+        assert_eq!(admin.queue_info(second).await.unwrap().ready, 1);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_path_keeps_its_topic_and_its_subscription() {
     let fixture = Fixture::start().await;
     let admin = fixture.native.admin();
+    for (topic, subscriptions) in [("news", &["all", "All"][..]), ("News", &["All", "late"])] {
+        admin.create_topic(topic, TopicSettings::default()).await.unwrap();
+        for name in subscriptions {
+            admin.create_subscription(topic, name, SubscriptionSettings::default()).await.unwrap();
+        }
+    }
+    send(&fixture, "News").await;
     let mut client = fixture.connect().await;
-    for (name, link) in [("jobs", receiver("Jobs")), ("mails", sender("MAILS")), ("exact", receiver("exact"))]
-    {
-        let version = admin.create_queue(name, QueueSettings::default()).await.unwrap().version;
-        client.attach(link).await.unwrap();
-        assert_eq!(admin.queue_info(name).await.unwrap().queue.version, version);
+    // Its receivers would wait for ever.
+    assert!(client.attach(receiver("News/Subscriptions/late")).await.is_err());
+    let mut client = fixture.connect().await;
+    let link = client.attach(receiver("News/Subscriptions/All")).await.unwrap();
+    assert_eq!(client.drain(link, 1).await.len(), 1);
+    assert_eq!(admin.queue_info("news/all").await.unwrap().delivered_total, 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_exact_name_of_a_hidden_queue_neither_updates_nor_deletes_the_older_one() {
+    let fixture = Fixture::start().await;
+    let admin = fixture.native.admin();
+    for name in ["jobs", "Jobs"] {
+        admin.create_queue(name, QueueSettings::default()).await.unwrap();
     }
-    for name in ["Jobs", "MAILS"] {
-        assert_taken(admin.create_queue(name, QueueSettings::default()).await);
-    }
-    admin.create_queue("Exact", QueueSettings::default()).await.unwrap();
+    assert_eq!(update(&fixture, "Jobs", &entry("Queue", "")).await, 400);
+    let refusal = call(&fixture, "DELETE /Jobs", "").await;
+    assert!(refusal.status == 400 && refusal.text.contains("means the older"), "{}", refusal.text);
+    assert_eq!(call(&fixture, "DELETE /JOBS", "").await.status, 200);
+    assert_eq!(admin.list_queues().await.unwrap()[0].name, "Jobs");
 }
