@@ -9,3 +9,7 @@ use crate::IbmMqGateway;
 pub(crate) fn queue(is_fifo: bool) -> Declaration {
     IbmMqGateway::declaration("queue", if is_fifo { &[Trait::IgnoresPriority] } else { &[] })
 }
+
+pub(crate) fn feed() -> Declaration {
+    IbmMqGateway::declaration("feed", &[])
+}

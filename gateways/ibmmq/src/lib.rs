@@ -30,6 +30,7 @@ mod start;
 
 pub use config::Settings;
 pub use mqsc::Definitions;
+pub use phalanx_gateway_amqp10_kit::names::ALIAS_KIND;
 pub use report::{ImportReport, Problem};
 pub use start::IbmMqGateway;
 

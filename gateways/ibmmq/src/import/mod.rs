@@ -1,9 +1,11 @@
 //! Compares each object of a script with the cluster, and creates or changes it. Nothing is deleted.
 
+mod feeds;
 mod names;
 mod queues;
 mod reserved;
 mod subscriptions;
+mod taken_names;
 
 use std::collections::BTreeSet;
 
@@ -17,6 +19,7 @@ use phalanx_levels::Feature;
 
 use crate::mqsc::{IfExists, Kind, Object, is_system};
 use crate::{Definitions, ImportReport, Problem};
+pub(crate) use feeds::feed_name;
 pub(crate) use subscriptions::subscription_name;
 
 /// Objects that are imported at the same time.
@@ -76,6 +79,13 @@ impl Definitions {
             }
             let queues = reserved::queues_of(&self);
             self.keep_used_system_queues();
+            let taken =
+                taken_names::find(&self, client, &features).await.map_err(|error| error.to_string())?;
+            if !taken.is_empty() {
+                self.report.failed.extend(taken);
+                self.report.failed.sort_by_key(|problem| problem.line);
+                return Ok(self.report);
+            }
             if !is_dry_run && !self.objects.is_empty() {
                 let tree =
                     Names::new(client.clone(), features.clone()).ensure_topic(client.namespace(), TREE).await;

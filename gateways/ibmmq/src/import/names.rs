@@ -16,7 +16,9 @@ impl Step<'_> {
     }
 
     pub(super) async fn import_alias(&mut self) -> Result<Change, StepError> {
-        if if_found(self.client.admin().kind_of(self.name).await)?.is_some() {
+        if self.was_created(Kind::Local, self.name)
+            || if_found(self.client.admin().kind_of(self.name).await)?.is_some()
+        {
             return Err(refuse("a queue or topic has that name"));
         }
         let existing = self.record(ALIAS_KIND, self.name).await?;

@@ -1,12 +1,11 @@
 //! Imports `SUB` objects, each as a binding to a queue from the topic that carries all topic strings.
 
 use phalanx_client::Conditions;
-use phalanx_gateway_amqp10_kit::names::Names;
 use phalanx_gateway_amqp10_kit::sql::{USE_DOUBLES, USE_JAVA_NUMBERS, jms};
 use phalanx_gateway_amqp10_kit::topics::{self, TREE};
 use phalanx_levels::Feature;
 
-use super::{Change, Step, StepError, if_found, refuse};
+use super::{Change, Step, StepError, feed_name, if_found, refuse};
 use crate::mqsc::{IfExists, Kind};
 
 /// The topic object whose string is empty.
@@ -44,12 +43,24 @@ impl Step<'_> {
         {
             conditions.filter.clone_from(stored);
         }
-        let change = self.decide(existing.map(|info| info.binding.conditions == conditions))?;
+        let change = self.decide(existing.as_ref().map(|info| info.binding.conditions == conditions))?;
+        if let Some(kept) = existing.filter(|_| change == Change::None) {
+            conditions = kept.binding.conditions;
+        }
+        let wanted = conditions.clone();
         match change {
             _ if self.is_dry_run => {}
-            Change::Create => drop(admin.create_binding(TREE, &name, &target, conditions, None).await?),
-            Change::Update => drop(admin.update_binding(TREE, &name, conditions, None).await?),
+            Change::Create => drop(admin.create_binding(TREE, &name, &target, wanted, None).await?),
+            Change::Update => drop(admin.update_binding(TREE, &name, wanted, None).await?),
             Change::None => {}
+        }
+        match Box::pin(self.align_feed(&feed_name(&name), &conditions, &target)).await {
+            Ok(true) if change == Change::None => return Ok(Change::Update),
+            Ok(_) => {}
+            Err(StepError::Refused(why)) => self
+                .warnings
+                .push(format!("it may miss what other protocols send to the topic of that name: {why}")),
+            Err(unreachable) => return Err(unreachable),
         }
         Ok(change)
     }
@@ -60,7 +71,6 @@ impl Step<'_> {
         if self.object.text("WSCHEMA") == "CHAR" && has_wildcards {
             return Err(refuse("WSCHEMA(CHAR) is not supported: write the wildcards as + and #"));
         }
-        self.warn_if_shared(&topic).await?;
         let invalid = |error| refuse(format!("TOPICSTR: {error}"));
         // `a.*` is a wildcard to clients of Artemis, but not to IBM MQ.
         let pattern = match topic.split('/').any(|level| matches!(level, "+" | "#")) {
@@ -75,19 +85,6 @@ impl Step<'_> {
             filter.insert_str(0, USE_JAVA_NUMBERS);
         }
         Ok(Conditions { pattern, filter })
-    }
-
-    /// A binding of the Phalanx topic would end with that topic, so a subscription stays on [`TREE`].
-    async fn warn_if_shared(&mut self, topic: &str) -> Result<(), StepError> {
-        let names = Names::new(self.client.clone(), self.features.clone());
-        let found = Box::pin(names.native_topic(self.client.namespace(), topic)).await;
-        if let Some(name) = found.map_err(|error| refuse(error.description))? {
-            self.warnings.push(format!(
-                "it gets only what is published to the topic string, and not what other protocols send to \
-                 the topic '{name}': to get both, bind that topic to DEST instead"
-            ));
-        }
-        Ok(())
     }
 
     async fn full_topic_string(&mut self) -> Result<String, StepError> {

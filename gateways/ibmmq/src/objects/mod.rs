@@ -101,7 +101,7 @@ impl Catalog for MqCatalog {
             match id.kind.as_str() {
                 QUEUE if is_preview => viewer.require(AccessAction::Manage, &id.name),
                 QUEUE => Ok(viewer.client.admin().delete_queue(&id.name).await?),
-                SUBSCRIPTION => subscriptions::remove(viewer, id, is_preview).await,
+                SUBSCRIPTION => subscriptions::remove(&self.callers, viewer, id, is_preview).await,
                 _ => names::remove(&self.callers, viewer, id, is_preview).await,
             }
         })

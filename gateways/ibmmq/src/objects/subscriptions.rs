@@ -1,13 +1,14 @@
 //! Administrative subscriptions. Each is listed under the nearest topic object above its topic string.
 
-use phalanx_client::{AccessAction, Binding};
+use phalanx_client::{AccessAction, Binding, Error as ClientError};
+use phalanx_gateway::Callers;
 use phalanx_gateway::catalog_objects::{Entry, FileForm, Viewer, unless_missing};
 use phalanx_gateway::objects::{Edge, Field, Object, ObjectError, ObjectId, Stored, Value};
 use phalanx_gateway_amqp10_kit::topics::{self, TREE};
 
 use super::names::NamedObjects;
 use super::{SUBSCRIPTION, TOPIC};
-use crate::import::subscription_name;
+use crate::import::{feed_name, subscription_name};
 
 /// The one that is `wanted` also has its counts.
 pub(super) async fn entries(
@@ -32,13 +33,26 @@ pub(super) async fn entries(
     Ok(entries)
 }
 
-pub(super) async fn remove(viewer: &Viewer, id: &ObjectId, is_preview: bool) -> Result<(), ObjectError> {
+pub(super) async fn remove(
+    callers: &Callers,
+    viewer: &Viewer,
+    id: &ObjectId,
+    is_preview: bool,
+) -> Result<(), ObjectError> {
     viewer.require(AccessAction::Manage, TREE)?;
     let found =
         bindings(viewer).await?.into_iter().rfind(|binding| subscription_name(&binding.name) == id.name);
     let binding = found.ok_or_else(|| ObjectError::not_found(id))?;
     if !is_preview {
-        viewer.client.admin().delete_binding(TREE, &binding.name).await?;
+        let admin = viewer.client.admin();
+        // The feed goes first, since a retry could no longer find it. Few have one, and it needs a permission.
+        let feed = feed_name(&binding.name);
+        match callers.own().in_namespace(viewer.namespace()).admin().standalone_subscription(&feed).await {
+            Ok(_) => admin.delete_subscription("", &feed).await?,
+            Err(error) if error.is_queue_missing() || matches!(error, ClientError::Invalid { .. }) => {}
+            Err(error) => return Err(error.into()),
+        }
+        admin.delete_binding(TREE, &binding.name).await?;
     }
     Ok(())
 }

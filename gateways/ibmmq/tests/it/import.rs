@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use phalanx_client::{Declaration, Overflow, QueueSettings};
+use phalanx_client::{Annotations, Declaration, Overflow, QueueSettings};
 use phalanx_gateway_ibmmq::Definitions;
 
 use crate::support::Fixture;
@@ -173,4 +173,25 @@ async fn a_replace_keeps_the_further_reasons_of_an_unchanged_backout_queue() {
     fixture.native.admin().update_queue("W", all_reasons.clone(), None).await.unwrap();
     fixture.import(b"def ql(w) boqname(back) maxdepth(9) replace", false).await;
     assert_eq!(fixture.info("W").await.queue.settings, QueueSettings { length_max: Some(9), ..all_reasons });
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_name_that_an_entity_has_in_another_spelling_stops_the_import_before_any_change() {
+    let fixture = Fixture::start().await;
+    let admin = fixture.native.admin();
+    fixture.define("def ql(old); def qa(old.in) target(old)").await;
+    for name in ["orders", "old", "old.in"] {
+        let mark = Annotations::from([("servicebus.entity".to_owned(), "{}".into())]);
+        admin.create_queue_with(name, QueueSettings::default(), mark).await.unwrap();
+    }
+    for taken in ["def ql(orders)", "def qa(orders) target(q)"] {
+        for is_dry_run in [true, false] {
+            let report = fixture.import(format!("def ql(first); {taken}").as_bytes(), is_dry_run).await;
+            assert!(report.created.is_empty() && report.failed.len() == 1, "{report:?}");
+            assert!(report.failed[0].message.contains("another spelling"), "{report:?}");
+        }
+    }
+    assert!(admin.queue_info("FIRST").await.is_err());
+    // These are halves of older pairs.
+    fixture.define("def ql(old); def qa(old.in) target(old)").await;
 }

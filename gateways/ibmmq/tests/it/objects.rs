@@ -62,3 +62,14 @@ async fn exported_aliases_and_topics_work_again_when_applied() {
     let refusal = objects.apply("ibmmq", "default", &hidden_by_queue, true).await;
     assert!(matches!(refusal, Err(ObjectError::Conflict(_))), "{refusal:?}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_deleted_subscription_takes_its_feed_along() {
+    let (fixture, objects) = shop().await;
+    let admin = fixture.native.admin();
+    admin.create_topic("prices", phalanx_client::TopicSettings::default()).await.unwrap();
+    fixture.define("def sub(s) topicstr('prices') dest(q)").await;
+    admin.standalone_subscription("mq.S.topic").await.unwrap();
+    objects.remove(&id("subscription", "S")).await.unwrap();
+    assert!(admin.standalone_subscription("mq.S.topic").await.is_err());
+}
