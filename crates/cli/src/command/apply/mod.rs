@@ -9,6 +9,7 @@ mod references;
 mod refusals;
 mod rehearsal;
 mod report;
+mod spellings;
 
 use std::path::Path;
 
@@ -23,7 +24,7 @@ use crate::command::connect;
 use crate::command::export::check_complete;
 use crate::command::queue::confirm;
 use crate::files;
-use crate::resources::{ResourceFile, level_of_keys};
+use crate::resources::{ResourceChange, ResourceFile, level_of_keys};
 use crate::terminal::output::{self, Failure, Outcome, progress, show};
 use crate::usage::showing_warnings;
 use namespace_plan::NamespacePlan;
@@ -148,19 +149,35 @@ async fn run(client: &Client, plans: &[NamespacePlan]) -> Outcome {
 /// namespaces. Nothing is pruned until everything that is declared exists.
 async fn run_stages(objects: &Objects, plans: &[NamespacePlan], bar: &ProgressBar) -> Outcome {
     let stages: Vec<_> = plans.iter().map(|plan| (plan.client.admin(), plan.stages())).collect();
-    let (removals, changes): (Vec<_>, Vec<_>) =
-        plans.iter().flat_map(|plan| &plan.objects).partition(|step| step.is_deletion());
-    for (admin, steps) in &stages {
-        native_steps::run(admin, &steps.early, bar).await?;
-    }
-    let mut waiting = object_steps::run_possible(objects, changes, bar).await?;
-    for (admin, steps) in &stages {
-        if let Err(failure) = native_steps::run(admin, &steps.late, bar).await {
-            // An object that could not be created is the likelier cause, so report that first.
-            object_steps::run_all(objects, std::mem::take(&mut waiting), bar).await?;
-            return Err(failure);
+    let mut waiting = Vec::new();
+    for is_postponed in [false, true] {
+        if is_postponed {
+            if plans.iter().all(|plan| plan.postponed.is_empty()) {
+                break;
+            }
+            waiting = object_steps::run_possible(objects, waiting, bar).await?;
+        }
+        let due = |plan: &NamespacePlan, steps: &[ResourceChange]| -> Vec<_> {
+            steps.iter().filter(|step| plan.postpones(step) == is_postponed).cloned().collect()
+        };
+        for (plan, (admin, steps)) in plans.iter().zip(&stages) {
+            native_steps::run(admin, &due(plan, &steps.early), bar).await?;
+        }
+        let changes = plans.iter().flat_map(|plan| {
+            plan.objects
+                .iter()
+                .filter(|step| !step.is_deletion() && plan.postpones_object(step) == is_postponed)
+        });
+        waiting = object_steps::run_possible(objects, changes.chain(waiting).collect(), bar).await?;
+        for (plan, (admin, steps)) in plans.iter().zip(&stages) {
+            if let Err(failure) = native_steps::run(admin, &due(plan, &steps.late), bar).await {
+                // An object that could not be created is the likelier cause, so report that first.
+                object_steps::run_all(objects, std::mem::take(&mut waiting), bar).await?;
+                return Err(failure);
+            }
         }
     }
+    let removals = plans.iter().flat_map(|plan| &plan.objects).filter(|step| step.is_deletion()).collect();
     object_steps::run_all(objects, waiting, bar).await?;
     object_steps::run_all(objects, removals, bar).await?;
     for (admin, steps) in &stages {

@@ -31,6 +31,10 @@ pub(super) struct NamespacePlan {
     pub(super) known: BTreeSet<String>,
     /// The native resources that exist, except for bindings whose target was deleted.
     pub(super) existing: Vec<Resource>,
+    /// Whether the file is an export.
+    pub(super) is_export: bool,
+    /// The native names whose steps run after all others, because of [their spellings](super::spellings).
+    pub(super) postponed: BTreeSet<String>,
 }
 
 /// The native steps, by when they run.
@@ -83,7 +87,16 @@ impl NamespacePlan {
             stored_names(&existing).into_iter().chain(named.clone()).chain(observed.temporary).collect();
         named.extend(file.topics.iter().map(|topic| topic.name.clone()));
         existing.retain(|one| !observed.deleted_targets.contains(&one.name()));
-        let mut plan = Self { client, native, objects: Vec::new(), refusals: Vec::new(), known, existing };
+        let mut plan = Self {
+            client,
+            native,
+            objects: Vec::new(),
+            refusals: Vec::new(),
+            known,
+            existing,
+            is_export: file.is_export,
+            postponed: BTreeSet::new(),
+        };
         for (protocol, definitions) in defined {
             let mut others = plan.add_declared(protocol, file, definitions, prune).await?;
             // Older files name an object by its queues and topics.

@@ -10,7 +10,7 @@ use phalanx_server::api::precheck::{self, Refusal};
 
 use super::namespace_plan::NamespacePlan;
 use super::object_steps::ObjectStep;
-use super::{footprints, references, rehearsal};
+use super::{footprints, references, rehearsal, spellings};
 use crate::object_kinds::title;
 use crate::resources::{DEAD_LETTER, Resource, ResourceChange, overlay_settings};
 use crate::terminal::output::Outcome;
@@ -25,6 +25,7 @@ pub(super) async fn predict(plans: &mut [NamespacePlan]) -> Outcome {
         let clashes = footprints::clashes(plan);
         plan.refusals.extend(clashes);
     }
+    spellings::order(plans);
     let mut of_references = Vec::new();
     for plan in plans.iter() {
         of_references.push(Box::pin(references::refusals(plan, plans)).await);
@@ -56,6 +57,9 @@ pub(super) async fn predict(plans: &mut [NamespacePlan]) -> Outcome {
         }
         predict_denials(plan).await?;
         let has_rows = !plan.native.steps.is_empty() || !planned.is_empty();
+        if plan.refusals.is_empty() {
+            plan.refusals = Box::pin(spellings::refusals(plan)).await;
+        }
         if plan.refusals.is_empty() && has_rows {
             let refusals = Box::pin(rehearsal::refusals(plan)).await?;
             plan.refusals.extend(refusals);

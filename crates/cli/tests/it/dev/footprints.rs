@@ -75,3 +75,81 @@ fn the_objects_of_gateways_count_in_the_quota_before_any_change() {
                            policy: [{name: p, pattern: ^c, definition: {max-length-bytes: 1000}}]}";
     apply(&dev, sized_by_policy);
 }
+
+#[test]
+fn an_export_with_an_entity_and_another_spelling_of_its_path_is_applied_as_that_pair() {
+    let dir = tempdir().unwrap();
+    let dev = Dev::start(dir.path(), &format!("{GATEWAYS},ibmmq"));
+    let file = "
+covers: [policy]
+queue:
+  - {name: Orders}
+  - {name: Late, dead_letter: Mails}
+  - {name: failing, dead_letter: mails}
+  - {name: old, annotations: {servicebus.entity: '{}'}}
+  - {name: Old}
+  - {name: jobs}
+topic: [{name: Events}, {name: events, external: true, binding: [{name: copy, to: Orders}]}]
+amqp: {queue: [{name: Mails}, {name: Jobs}]}
+ibmmq: {alias: [{name: ORDERS, TARGET: Orders}]}
+servicebus:
+  queue: [{name: orders}, {name: late}, {name: Mails, RequiresDuplicateDetection: true}]
+  topic: [{name: Events}]
+  subscription: [{name: Events/Subscriptions/Billing}]
+";
+    dev.shell.run_with_input("apply -f - --dry-run", file).ok();
+    apply(&dev, file);
+    let info = |name: &str| dev.shell.json(&format!("queue info {name}"));
+    for name in ["Orders", "Late", "Mails", "Old", "Jobs"] {
+        let lower = info(&name.to_lowercase());
+        assert!(info(name)["uid"].as_u64() < lower["uid"].as_u64(), "{name}");
+        assert_eq!(lower["annotations"]["servicebus.entity"].is_string(), name != "Jobs", "{lower}");
+        assert!(info(name)["annotations"]["servicebus.entity"].is_null(), "{name}");
+    }
+    info("events/billing");
+    assert!(dev.shell.run_with_input("apply -f -", file).ok().starts_with("0 to change"));
+
+    let exported = dev.shell.run("export").ok();
+    dev.shell.run_with_input("apply -f - -N copy", &exported).ok();
+    assert_eq!(
+        dev.shell.run("export -N copy").ok().replace("\"copy\"", "\"default\""),
+        exported.replace("\"copy\"", "\"default\"")
+    );
+
+    // The entity is listed under the name of the other protocol's queue.
+    dev.shell.run("object delete servicebus.queue Mails --yes").ok();
+    info("Mails");
+    dev.shell.run("queue info mails").fails(1, &["mails"]);
+}
+
+#[test]
+fn a_name_that_is_taken_in_another_spelling_or_by_an_alias_stops_all_before_any_change() {
+    let dir = tempdir().unwrap();
+    let dev = Dev::start(dir.path(), &format!("{GATEWAYS},ibmmq"));
+    apply(
+        &dev,
+        "queue: [{name: Plain}]\nservicebus: {queue: [{name: orders}]}\nibmmq: {alias: [{name: IN, TARGET: Plain}]}",
+    );
+    let before = dev.shell.run("export").ok();
+    for file in [
+        "queue: [{name: first}, {name: Orders}]",
+        "topic: [{name: ORDERS}]",
+        "amqp: {queue: [{name: Orders}]}",
+        "pubsub: {topic: [{name: Orders}]}",
+        "ibmmq: {alias: [{name: ORDERS, TARGET: Plain}]}",
+        "queue: [{name: plain, declaration: {gateway: servicebus, traits: [ignores_case]}}]",
+        "queue: [{name: Jobs}]\nservicebus: {queue: [{name: Jobs}]}",
+        "queue: [{name: Jobs, colocate_with: jobs}]\nservicebus: {queue: [{name: jobs}]}",
+    ] {
+        assert_refused(&dev, file, "taken in another spelling");
+    }
+    for file in ["queue: [{name: IN}]", "amqp: {queue: [{name: IN}]}"] {
+        assert_refused(&dev, file, "an alias has that name");
+    }
+    assert_refused(
+        &dev,
+        "queue: [{name: Up, declaration: {gateway: g, traits: [ignores_case]}}]",
+        "lower case",
+    );
+    assert_eq!(dev.shell.run("export").ok(), before);
+}
