@@ -24,13 +24,22 @@ pub struct SendAttempts {
     /// The uid of the queue that may have stored the messages. A recreated queue does not know the request
     /// id.
     pub(crate) uid_in_doubt: OnceLock<u64>,
+    /// See [`Self::up_to_uid`].
+    pub(crate) uid_max: Option<u64>,
 }
 
 impl SendAttempts {
     /// Starts a send with the given request id.
     #[must_use]
     pub fn new(request_id: Id) -> Self {
-        Self { request_id, uid_in_doubt: OnceLock::new() }
+        Self { request_id, uid_in_doubt: OnceLock::new(), uid_max: None }
+    }
+
+    /// Makes the attempts fail with [`Error::QueueGone`], and store nothing, if the name belongs to a queue
+    /// or topic that was created after the one with this uid.
+    #[must_use]
+    pub fn up_to_uid(self, uid: u64) -> Self {
+        Self { uid_max: Some(uid), ..self }
     }
 }
 

@@ -14,7 +14,7 @@ use crate::stored_names::ENTITY_ANNOTATION;
 const DEDUPLICATION_ID_BYTES_MAX: usize = 256;
 
 /// What senders and receivers need to know of an entity.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Entity {
     pub is_topic: bool,
     pub requires_session: bool,

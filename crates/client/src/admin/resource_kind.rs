@@ -29,6 +29,14 @@ impl Admin {
         Ok(self.declaration_of(name).await?.0)
     }
 
+    /// Returns the uid of the resource that has this name now. A later one of that name has a higher uid.
+    ///
+    /// # Errors
+    /// Returns [`Error::QueueNotFound`] if no resource has the name.
+    pub async fn uid_of(&self, name: &str) -> Result<u64, Error> {
+        Ok(self.lookup(name).await?.uid)
+    }
+
     /// Like [`Self::kind_of`], and also returns what the resource's creator has declared.
     ///
     /// # Errors

@@ -107,7 +107,7 @@ impl Shared {
     ) -> Result<v1::SendResponse, Error> {
         self.with_parts(queue, |count| async move {
             match count {
-                0 => self.send_to(queue, batch).await,
+                0 => self.send_to(queue, 0, batch).await,
                 _ => Box::pin(self.send_to_part(queue, count, batch)).await,
             }
         })
@@ -126,11 +126,17 @@ impl Shared {
         )?;
         // Derive the part from the request id, because a retry must reach the part that remembers the id.
         let number = number.unwrap_or_else(|| parts::of_key(&batch.request_id.to_bytes(), count));
-        let response = self.send_to(&queue.part(number, count), batch).await?;
+        let response = self.send_to(&queue.part(number, count), number, batch).await?;
         Ok(v1::SendResponse { queue_uid: response.queue_uid.saturating_sub(number.into()), ..response })
     }
 
-    async fn send_to(&self, queue: &QueueKey, batch: SendBatch<'_>) -> Result<v1::SendResponse, Error> {
+    /// `part` is the number of the part that `queue` names, or 0. A part's uid is higher by that number.
+    async fn send_to(
+        &self,
+        queue: &QueueKey,
+        part: u32,
+        batch: SendBatch<'_>,
+    ) -> Result<v1::SendResponse, Error> {
         let Some(attempts) = batch.attempts else {
             return match self.send_guard {
                 Some(guard) => Box::pin(self.send_guarded(queue, batch, guard)).await,
@@ -140,7 +146,8 @@ impl Shared {
             };
         };
         let uid_in_doubt = attempts.uid_in_doubt.get().copied();
-        let mut uid = uid_in_doubt.unwrap_or_else(|| self.home_uids.get(queue));
+        let uid_max = attempts.uid_max.map(|uid| uid.saturating_add(part.into()));
+        let mut uid = uid_in_doubt.or(uid_max).unwrap_or_else(|| self.home_uids.get(queue));
         loop {
             let result = self.call_send(self.single_attempt(queue), queue, batch, Some(uid)).await;
             if uid != 0 && result.as_ref().is_err_and(Error::is_outcome_unknown) {
@@ -155,6 +162,11 @@ impl Shared {
             if uid_in_doubt.is_some() {
                 let message = format!("queue {:?} was created again before the send's retry", queue.name);
                 return Err(Error::QueueGone { message });
+            }
+            if uid_max.is_some() {
+                return Err(Error::QueueGone {
+                    message: format!("queue {:?} was created again", queue.name),
+                });
             }
         }
     }

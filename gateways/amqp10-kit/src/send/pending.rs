@@ -7,7 +7,7 @@ use bytes::Bytes;
 use phalanx_amqp10_wire::DeliveryState;
 use phalanx_client::{EncodedMessage, Message};
 use phalanx_gateway::Reservation;
-use phalanx_gateway::publish::{Entry, Outcome, OutcomeListener, Publication, UnroutedBooks};
+use phalanx_gateway::publish::{Entry, Outcome, OutcomeListener, Publication, QueuePin, UnroutedBooks};
 
 use super::pipeline::Pipeline;
 use super::{Recovery, provisional};
@@ -26,6 +26,10 @@ pub struct PendingTransfer {
     pub if_unroutable: IfUnroutable,
     /// Whether its link ends if its target is not found, as one to a deleted exchange does.
     pub ends_link_if_not_found: bool,
+    /// Whether its link ends if its pin breaks. A link without a target can go on.
+    pub ends_link_with_pin: bool,
+    /// The queue for whose rules its messages are prepared.
+    pub pin: Option<Arc<QueuePin>>,
     /// The number of its turn.
     number: u64,
     message_count: u64,
@@ -57,6 +61,8 @@ impl PendingTransfer {
             transfer,
             if_unroutable: IfUnroutable::Release,
             ends_link_if_not_found: false,
+            ends_link_with_pin: false,
+            pin: None,
             number,
             message_count: 1,
             on_path: None,
@@ -134,7 +140,18 @@ impl PendingTransfer {
         self.pipeline.link.settle(self.transfer.delivery, state);
     }
 
+    /// The error for a transfer whose queue was replaced by one with other rules.
+    pub fn broken_pin(&self) -> Option<Error> {
+        let pin = self.pin.as_ref().filter(|pin| pin.is_broken())?;
+        Some(Error::new(Condition::ResourceDeleted, pin.reason()))
+    }
+
     pub fn refuse(self, error: Error) {
+        if self.ends_link_with_pin && error.condition == Condition::ResourceDeleted && !self.transfer.settled
+        {
+            // As for `IfUnroutable::EndLink`, the detach is the only response.
+            return self.pipeline.link.end(error);
+        }
         if self.ends_link_if_not_found && error.condition == Condition::NotFound && !self.transfer.settled {
             self.pipeline.link.end(error);
             return self.answer(Ok(DeliveryState::Released));
@@ -165,7 +182,8 @@ impl PendingTransfer {
                 Some(Error::new(Condition::ResourceLimitExceeded, error.to_string()))
             }
             (Outcome::Refused(_), Some(earlier)) => Some(earlier.clone()),
-            (Outcome::Refused(error) | Outcome::Unknown(error), _) => Some((**error).clone().into()),
+            (Outcome::Refused(error), None) => self.broken_pin().or_else(|| Some((**error).clone().into())),
+            (Outcome::Unknown(error), _) => Some((**error).clone().into()),
         }
     }
 }
@@ -194,6 +212,10 @@ impl OutcomeListener for PendingTransfer {
     /// Waiting transfers stop their connection's input, with the dispositions that would make room.
     fn outlasts_pushback(&self) -> bool {
         false
+    }
+
+    fn pin(&self) -> Option<&QueuePin> {
+        self.pin.as_deref()
     }
 
     fn is_withdrawn(&self) -> bool {

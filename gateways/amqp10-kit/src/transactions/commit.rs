@@ -1,8 +1,10 @@
 //! Commits the steps of a transaction, omitting those whose queues have been deleted.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::join_all;
 use phalanx_client::{AccessAction, Client, Error, Transaction};
 
 use super::{SettleStep, Step, TransactionSettings, duplicates};
@@ -12,6 +14,8 @@ use crate::send::provisional;
 /// a commit looks again for the queue that it has missed.
 const LOOKS_MAX: u32 = 5;
 const LOOK_PAUSE: Duration = Duration::from_millis(100);
+/// How long a commit waits for the catalog to say whether its queues were replaced. Then it goes on.
+const PIN_WAIT_MAX: Duration = Duration::from_secs(1);
 
 pub(super) async fn run(
     client: &Client,
@@ -25,6 +29,7 @@ pub(super) async fn run(
     let mut deleted = BTreeSet::new();
     let mut looks_left = LOOKS_MAX;
     let sent = loop {
+        Box::pin(check_pins(&steps)).await?;
         let transaction = client.transaction().await_arrival().stage_above(settings.request_bytes_max);
         // After an attempt with an unknown outcome the client reports that, so a retry never commits twice.
         let missing = match with_steps(transaction, &steps, &deleted).commit().await {
@@ -49,6 +54,25 @@ pub(super) async fn run(
     }
     settings.sent.inc_by(sent.len() as u64);
     Ok(())
+}
+
+/// Fails if a queue with other rules has taken the name of one that gets a message. A commit cannot name the
+/// uids of its targets, so this looks just before it.
+async fn check_pins(steps: &[Step]) -> Result<(), Error> {
+    let mut pins = Vec::new();
+    for step in steps {
+        if let Step::Send { pin: Some(pin), .. } = step {
+            pins.push(pin);
+        }
+    }
+    pins.sort_by_key(|pin| Arc::as_ptr(pin));
+    pins.dedup_by_key(|pin| Arc::as_ptr(pin));
+    let refreshes: Vec<_> = pins.iter().map(|pin| pin.refresh()).collect();
+    let _ = tokio::time::timeout(PIN_WAIT_MAX, join_all(refreshes)).await;
+    match pins.iter().find(|pin| pin.is_broken()) {
+        Some(pin) => Err(Error::Invalid { message: pin.reason() }),
+        None => Ok(()),
+    }
 }
 
 fn with_steps(mut transaction: Transaction, steps: &[Step], deleted: &BTreeSet<String>) -> Transaction {

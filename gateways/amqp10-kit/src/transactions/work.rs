@@ -1,11 +1,13 @@
 //! The steps of one transaction, and their limits.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use phalanx_amqp10_wire::Delivery;
 use phalanx_client::limits::TRANSACTION_QUEUES_MAX;
 use phalanx_client::{Client, Id, Message, SettleItem};
+use phalanx_gateway::publish::QueuePin;
 use phalanx_gateway::{Caller, MemoryPool, Reservation};
 
 use super::{TransactionSettings, commit};
@@ -22,6 +24,8 @@ pub enum Step {
         message: Box<Message>,
         /// The commit goes on without it if its queue is deleted, as a temporary or a bound one may be.
         ends_with_queue: bool,
+        /// The queue for whose rules the message is prepared.
+        pin: Option<Arc<QueuePin>>,
     },
     Settle(SettleStep),
     SetState {

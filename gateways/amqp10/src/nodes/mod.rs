@@ -1,6 +1,7 @@
 //! Resolves the source or target of a link to a node, and checks that the caller may use it.
 
 mod ibm;
+mod pin;
 mod resolve;
 mod service_bus;
 mod source;

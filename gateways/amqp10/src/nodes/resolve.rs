@@ -67,6 +67,10 @@ async fn create(scope: &Scope, name: &str, action: AccessAction) -> Result<Resol
     require_free(scope, name).await?;
     scope.require(AccessAction::Manage, name, "amqp10/create")?;
     Box::pin(default_targets::create_queue(scope, name)).await?;
+    // A client of RabbitMQ that starts at the same time may have been first.
+    if let Some(declared) = Box::pin(rabbitmq::Node::of_own_queue(scope, name)).await? {
+        return Ok(Resolved::RabbitMq(declared));
+    }
     Ok(Resolved::General(Node::Queue(name.to_owned())))
 }
 

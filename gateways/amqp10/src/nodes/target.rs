@@ -5,13 +5,16 @@ use std::sync::Arc;
 use phalanx_amqp10_wire::{Attach, AttachTarget, Map};
 use phalanx_client::headers::amqp10::PUBLISHER;
 use phalanx_client::{AccessAction, Message};
+use phalanx_gateway::publish::QueuePin;
 use phalanx_gateway_amqp10_kit::connection::Link;
 use phalanx_gateway_amqp10_kit::message::jms;
 use phalanx_gateway_amqp10_kit::names::{Node, REFRESH_WAIT, TEMPORARY_PREFIX, copies, is_guarded};
 use phalanx_gateway_amqp10_kit::rabbitmq::Address;
+use phalanx_gateway_amqp10_kit::service_bus::Entity;
 use phalanx_gateway_amqp10_kit::service_bus_jms::BusEntity;
 use phalanx_levels::Feature;
 
+use super::pin::{Assumption, pin};
 use super::resolve::{Resolved, resolve};
 use super::temporary::TemporaryNode;
 use super::{ibm, require, service_bus};
@@ -26,13 +29,15 @@ pub(crate) struct Target {
     pub(crate) overrides: Overrides,
     /// What the link has created.
     temporary: Option<TemporaryNode>,
+    /// Set if the messages are prepared for the rules of one queue or topic.
+    pub(crate) pin: Option<Arc<QueuePin>>,
 }
 
 enum Destination {
     Queue(Arc<str>),
     NativeTopic(Arc<str>),
     /// A queue or topic of Service Bus.
-    Entity(Arc<str>),
+    Entity(Arc<str>, Entity),
     /// A queue or topic for a client of Service Bus, which prepares the messages itself.
     ServiceBus(Arc<dyn BusEntity>),
     TopicString(String),
@@ -56,18 +61,15 @@ pub(crate) async fn target(scope: &Scope, link: &Link, reply: &mut Attach) -> Re
             let lookup = Box::pin(scope.state.names.native_topic(&scope.namespace, topic));
             let _ = tokio::time::timeout(REFRESH_WAIT, lookup).await;
         }
-        return Ok(target);
+        return Box::pin(target.pinned(scope)).await;
     }
     rabbitmq::require_own_password(scope)?;
     let temporary = Box::pin(TemporaryNode::create(scope, link, kind)).await?;
     terminus.address = Some(temporary.address.clone());
     // Without a lifetime policy, a node ends with its link.
     terminus.dynamic_node_properties = Map::new();
-    Ok(Target {
-        destination: temporary.node().into(),
-        overrides: Overrides::default(),
-        temporary: Some(temporary),
-    })
+    let target = Target::new(temporary.node().into(), Overrides::default());
+    Ok(Target { temporary: Some(temporary), ..target })
 }
 
 /// The target of one message of the anonymous relay.
@@ -79,27 +81,22 @@ pub(crate) async fn relay_target(scope: &Scope, to: &str, jms_dest: Option<i64>)
     {
         session.attach_sender(address, false).await?;
     }
-    Ok(target)
+    Box::pin(target.pinned(scope)).await
 }
 
 async fn named_target(scope: &Scope, text: &str, kind: Option<NodeKind>) -> Result<Target, Error> {
     if let Some(bus) = service_bus::namespace_for(scope, text) {
         let entity = bus.open(text, kind == Some(NodeKind::Topic), AccessAction::Send).await?;
-        let destination = Destination::ServiceBus(entity);
-        return Ok(Target { destination, overrides: Overrides::default(), temporary: None });
+        return Ok(Target::new(Destination::ServiceBus(entity), Overrides::default()));
     }
     if let Some(node) = rabbitmq::Node::find(scope, text, kind).await? {
-        return Ok(Target {
-            destination: Destination::RabbitMq(node),
-            overrides: Overrides::default(),
-            temporary: None,
-        });
+        return Ok(Target::new(Destination::RabbitMq(node), Overrides::default()));
     }
     let (address, mut overrides) = Box::pin(ibm::read_address(scope, text, kind, AccessAction::Send)).await?;
     let node = match resolve(scope, address, AccessAction::Send).await? {
         Resolved::General(node) => node,
         Resolved::RabbitMq(node) => {
-            return Ok(Target { destination: Destination::RabbitMq(node), overrides, temporary: None });
+            return Ok(Target::new(Destination::RabbitMq(node), overrides));
         }
     };
     match &node {
@@ -112,12 +109,11 @@ async fn named_target(scope: &Scope, text: &str, kind: Option<NodeKind>) -> Resu
         overrides.priority = Some(Box::pin(ibm::default_priority(scope, name)).await?);
     }
     if let Node::Queue(name) | Node::NativeTopic(name) = &node
-        && scope.state.names.entity(&scope.namespace, name).await?.is_some()
+        && let Some(entity) = scope.state.names.entity(&scope.namespace, name).await?
     {
-        let destination = Destination::Entity(name.as_str().into());
-        return Ok(Target { destination, overrides, temporary: None });
+        return Ok(Target::new(Destination::Entity(name.as_str().into(), entity), overrides));
     }
-    Ok(Target { destination: node.into(), overrides, temporary: None })
+    Ok(Target::new(node.into(), overrides))
 }
 
 /// If the queue or topic is an entity of Service Bus, treats the message as that of an SDK.
@@ -158,6 +154,36 @@ impl From<Node> for Destination {
 }
 
 impl Target {
+    fn new(destination: Destination, overrides: Overrides) -> Self {
+        Self { destination, overrides, temporary: None, pin: None }
+    }
+
+    async fn pinned(self, scope: &Scope) -> Result<Self, Error> {
+        let (name, assumption): (&str, _) = match &self.destination {
+            // No other kind of object gets such a name.
+            Destination::Queue(name) | Destination::NativeTopic(name) if is_guarded(name) => return Ok(self),
+            Destination::Queue(name) | Destination::NativeTopic(name) => (name, Assumption::General(None)),
+            Destination::Entity(name, entity) => (name, Assumption::General(Some(*entity))),
+            Destination::RabbitMq(node) => match &node.address {
+                Address::Queue(name) | Address::DeclaredQueue(name) => (name, Assumption::RabbitMq),
+                Address::OlderQueue(name) => (name, Assumption::OlderRabbitMq),
+                Address::ForeignQueue(name) => {
+                    (name, Assumption::Foreign(scope.state.names.entity(&scope.namespace, name).await?))
+                }
+                Address::Exchange { .. } | Address::ExchangeV1 { .. } => return Ok(self),
+            },
+            // These are looked up for each message.
+            Destination::ServiceBus(_) | Destination::TopicString(_) => return Ok(self),
+        };
+        let pin = Some(pin(scope, name, assumption).await?);
+        Ok(Self { pin, ..self })
+    }
+
+    /// Whether a queue with other rules has taken the name.
+    pub(crate) fn is_replaced(&self) -> bool {
+        self.pin.as_ref().is_some_and(|pin| pin.is_broken())
+    }
+
     pub(crate) fn rabbitmq(&self) -> Option<&rabbitmq::Node> {
         if let Destination::RabbitMq(node) = &self.destination { Some(node) } else { None }
     }
@@ -168,12 +194,7 @@ impl Target {
 
     /// Gives a message what its destination needs before it is routed.
     pub(crate) async fn adapt(&self, scope: &Scope, mut message: Message) -> Result<Message, Error> {
-        if self.rabbitmq().is_some_and(rabbitmq::Node::is_older_queue) {
-            // RabbitMQ's gateway lowers the priority, and selectors must still see it.
-            if scope.state.features.has(Feature::IgnoredPriorities) {
-                jms::ignore_priority(&mut message);
-            }
-        } else if !self.follows_rabbitmq() && scope.state.features.has(Feature::EffectivePriorities) {
+        if !self.follows_rabbitmq() && scope.state.features.has(Feature::EffectivePriorities) {
             jms::align_priority(&mut message, self.overrides.default_priority());
         }
         match self.rabbitmq().map(|node| &node.address) {
@@ -195,7 +216,7 @@ impl Target {
             Destination::Queue(name) => name.starts_with(TEMPORARY_PREFIX),
             Destination::TopicString(topic) => topic.starts_with(TEMPORARY_PREFIX),
             Destination::NativeTopic(_)
-            | Destination::Entity(_)
+            | Destination::Entity(..)
             | Destination::ServiceBus(_)
             | Destination::RabbitMq(_) => false,
         }
@@ -210,7 +231,7 @@ impl Target {
             Destination::ServiceBus(entity) => {
                 direct_route(scope, &Arc::from(entity.name()), marked(message))
             }
-            Destination::Entity(name) => {
+            Destination::Entity(name, _) => {
                 direct_route(scope, name, Box::pin(for_entity(scope, name, marked(message))).await?)
             }
             Destination::TopicString(topic) => {

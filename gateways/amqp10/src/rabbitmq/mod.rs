@@ -98,7 +98,7 @@ impl Node {
     }
 }
 
-async fn rules_of(scope: &Scope, queue: &str) -> Result<QueueRules, Error> {
+pub(crate) async fn rules_of(scope: &Scope, queue: &str) -> Result<QueueRules, Error> {
     match &scope.state.rabbitmq {
         Some(broker) if !is_guarded(queue) => broker.rules_of(&scope.namespace, queue).await,
         _ => Ok(QueueRules::OfAddress),

@@ -3,10 +3,12 @@
 mod duplicates;
 mod relay;
 
+use std::sync::Arc;
+
 use phalanx_amqp10_wire::{Attach, AttachTarget, DeliveryState};
 use phalanx_client::{AccessAction, Message};
 use phalanx_gateway::RESERVED_PREFIX;
-use phalanx_gateway::publish::Sender;
+use phalanx_gateway::publish::{QueuePin, Sender};
 use phalanx_gateway_amqp10_kit::connection::{Incoming, Link, Path, Turn};
 use phalanx_gateway_amqp10_kit::names::is_guarded;
 use phalanx_gateway_amqp10_kit::send::{IfUnroutable, PendingTransfer, Transfers, encoded_bytes};
@@ -83,8 +85,13 @@ async fn store(
 ) {
     let mut outage = scope.state.intake.publisher.outage();
     pending.ends_link_if_not_found = target.is_some_and(|target| target.rabbitmq().is_some());
+    pending.ends_link_with_pin = target.is_some();
     let (routes, ends_with_queue) = loop {
-        let routed = match read(scope, target, relay, &pending.transfer).await {
+        let prepared = read(scope, target, relay, &pending.transfer).await.and_then(|(found, message)| {
+            pending.pin.clone_from(&found.pin);
+            pending.broken_pin().map_or(Ok((found, message)), Err)
+        });
+        let routed = match prepared {
             Ok((found, message)) => match found.rabbitmq().filter(|_| pending.txn_id().is_none()) {
                 Some(node) => {
                     if target.is_some() && node.address.queue().is_some() {
@@ -113,7 +120,7 @@ async fn store(
     }
     pending.wait_for(turn).await;
     if let Some(txn_id) = pending.txn_id() {
-        let outcome = enlist(scope, txn_id, routes, ends_with_queue);
+        let outcome = enlist(scope, txn_id, routes, ends_with_queue, pending.pin.as_ref());
         return pending.answer(outcome);
     }
     let bytes = encoded_bytes(routes.iter().map(|(_, message)| message));
@@ -178,6 +185,7 @@ fn enlist(
     txn_id: &[u8],
     routes: Vec<Route>,
     ends_with_queue: bool,
+    pin: Option<&Arc<QueuePin>>,
 ) -> Result<DeliveryState, Error> {
     let outcome = if routes.is_empty() { DeliveryState::Released } else { DeliveryState::Accepted };
     let step = |(queue, message): Route| Step::Send {
@@ -185,6 +193,7 @@ fn enlist(
         message: Box::new(message),
         // A queue of the gateway only holds the message for others.
         ends_with_queue: ends_with_queue && !queue.starts_with(RESERVED_PREFIX),
+        pin: pin.cloned(),
     };
     transactions::enlist(scope, txn_id, routes.into_iter().map(step).collect())?;
     Ok(outcome)

@@ -31,10 +31,14 @@ impl Relay {
         let address = text_header(&sent.message, TO).ok_or_else(|| {
             Error::argument("On a link without a target, a message needs the property 'to'.")
         })?;
-        if self.targets.len() >= TARGET_COUNT_MAX || self.cleared_at.elapsed() > TARGET_AGE_MAX {
+        let key = (address.to_owned(), sent.jms_dest);
+        if self.targets.len() >= TARGET_COUNT_MAX
+            || self.cleared_at.elapsed() > TARGET_AGE_MAX
+            || self.targets.get(&key).is_some_and(Target::is_replaced)
+        {
             *self = Self::new();
         }
-        Ok(match self.targets.entry((address.to_owned(), sent.jms_dest)) {
+        Ok(match self.targets.entry(key) {
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(new) => {
                 new.insert(Box::pin(nodes::relay_target(scope, address, sent.jms_dest)).await?)

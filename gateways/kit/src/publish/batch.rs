@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use phalanx_client::EncodedMessage;
 
-use super::{Entry, Outcome};
+use super::{Entry, Outcome, QueuePin};
 
 /// A batch accepts more entries until it reaches this many messages, or `BATCH_BYTES`.
 const BATCH_MESSAGES: usize = 2048;
@@ -47,6 +47,10 @@ impl Item {
             && self.copies().any(|copy| !copy.view().fields.deduplication_id.is_empty())
     }
 
+    pub(super) fn pin_for(&self, queue: &str) -> Option<&QueuePin> {
+        self.entry.publication.pin().filter(|pin| pin.is_for(queue))
+    }
+
     pub(super) fn bytes(&self) -> usize {
         self.messages().iter().map(EncodedMessage::size).sum()
     }
@@ -65,6 +69,11 @@ impl Item {
             || self.bytes() < refused.bytes()
             || body_bytes(self) < body_bytes(refused)
     }
+}
+
+/// The uid of the latest queue that may store all these items. `None` if any queue of that name may.
+pub(super) fn pinned_uid(items: &[Item], queue: &str) -> Option<u64> {
+    items.iter().filter_map(|item| item.pin_for(queue)).map(QueuePin::uid).min()
 }
 
 /// Returns how many of the oldest entries fit into one batch.

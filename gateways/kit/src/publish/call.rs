@@ -5,7 +5,7 @@ use std::time::Duration;
 use phalanx_client::{Client, EncodedMessage, Error, SendAttempts, Sent};
 use tokio::time::Instant;
 
-use super::batch::Item;
+use super::batch::{Item, pinned_uid};
 use super::{BACKOFF, Publisher};
 use crate::is_transient;
 
@@ -27,7 +27,10 @@ impl Publisher {
         bytes: usize,
         messages: impl Fn() -> Vec<EncodedMessage>,
     ) -> Result<Vec<Sent>, Error> {
-        let attempts = SendAttempts::new(client.random_id());
+        let mut attempts = SendAttempts::new(client.random_id());
+        if let Some(uid) = pinned_uid(items, queue) {
+            attempts = attempts.up_to_uid(uid);
+        }
         let mut first_unknown: Option<(Instant, Error)> = None;
         let mut backoff = BACKOFF;
         loop {

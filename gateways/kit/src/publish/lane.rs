@@ -12,9 +12,9 @@ use futures::future::join_all;
 use phalanx_client::{Client, Error, Sent};
 use tokio::time::Instant;
 
-use super::batch::{Item, fitting_count, report, split_by_part};
+use super::batch::{Item, fitting_count, pinned_uid, report, split_by_part};
 use super::room::{RoomWatch, exceeds_queue};
-use super::{Entry, Halving, Outage, Outcome, Publisher};
+use super::{Entry, Halving, Outage, Outcome, Publisher, QueuePin};
 use crate::{Lane, is_transient};
 
 /// Retries of a batch whose queue was deleted meanwhile. It may have been created again.
@@ -98,7 +98,7 @@ impl<'a> BatchWriter<'a> {
     async fn run(mut self) -> Option<Instant> {
         while !self.items.is_empty() {
             let count = self.halving.count(self.items.len());
-            if self.refuse_withdrawn(count) {
+            if self.refuse_withdrawn(count) || self.refuse_unpinned(count) {
                 continue;
             }
             let items = &self.items[..count];
@@ -139,9 +139,41 @@ impl<'a> BatchWriter<'a> {
         !withdrawn.is_empty()
     }
 
+    /// Rejects the items with a broken pin among the `count` oldest, and returns whether there were any.
+    fn refuse_unpinned(&mut self, count: usize) -> bool {
+        let queue = self.queue;
+        let is_broken = |item: &mut Item| item.pin_for(queue).is_some_and(QueuePin::is_broken);
+        let refused: Vec<Item> = self.items.extract_if(..count, is_broken).collect();
+        if !refused.is_empty() {
+            let message = format!("{queue:?} was created again with other rules");
+            report(&refused, &Outcome::failed(Error::QueueGone { message }));
+        }
+        !refused.is_empty()
+    }
+
+    /// Refreshes the pins of the `count` oldest items. Returns whether their next call differs from the last.
+    async fn refresh_pins(&self, count: usize) -> Result<bool, Error> {
+        let items = &self.items[..count];
+        let uid_before = pinned_uid(items, self.queue);
+        let mut pins: Vec<&QueuePin> = items.iter().filter_map(|item| item.pin_for(self.queue)).collect();
+        pins.sort_by_key(|pin| std::ptr::from_ref(*pin));
+        pins.dedup_by_key(|pin| std::ptr::from_ref(*pin));
+        for pin in &pins {
+            pin.refresh().await?;
+        }
+        Ok(pinned_uid(items, self.queue) != uid_before || pins.iter().any(|pin| pin.is_broken()))
+    }
+
     /// Gives the `count` oldest items an outcome, or waits until they may be retried.
     async fn handle_error(&mut self, count: usize, error: Error) {
         let Self { client, queue, .. } = *self;
+        if matches!(error, Error::QueueGone { .. }) {
+            match self.refresh_pins(count).await {
+                Ok(true) => return,
+                Ok(false) => {}
+                Err(error) => return self.wait_or_fail(count, error).await,
+            }
+        }
         let oldest = &self.items[0];
         let bytes = oldest.messages().iter().map(|message| message.size()).max().unwrap_or(0);
         if matches!(error, Error::QueueFull { .. } | Error::Invalid { .. })

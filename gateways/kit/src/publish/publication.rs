@@ -5,7 +5,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use phalanx_client::{EncodedMessage, Error};
 
-use super::Sender;
+use super::{QueuePin, Sender};
 
 /// Builds a queue's copy of a message. It runs for each call, so a fan-out keeps only one copy in memory
 /// while it waits.
@@ -47,6 +47,12 @@ pub trait OutcomeListener: Send + Sync {
     /// Whether sending should be abandoned. Messages that no call can have stored are then rejected.
     fn is_withdrawn(&self) -> bool {
         false
+    }
+
+    /// The queue for whose rules the messages were prepared. A later queue of its name with other rules does
+    /// not get them: their outcome is [`Outcome::Refused`].
+    fn pin(&self) -> Option<&QueuePin> {
+        None
     }
 }
 
@@ -140,6 +146,10 @@ impl Publication {
 
     pub(super) fn outlasts_pushback(&self) -> bool {
         self.listener.as_ref().is_some_and(|listener| listener.outlasts_pushback())
+    }
+
+    pub(super) fn pin(&self) -> Option<&QueuePin> {
+        self.listener.as_ref()?.pin()
     }
 
     pub(super) fn is_withdrawn(&self) -> bool {

@@ -212,6 +212,10 @@ impl<L: OutcomeListener + 'static> OutcomeListener for BookingListener<L> {
     fn is_withdrawn(&self) -> bool {
         self.inner.is_withdrawn()
     }
+
+    fn pin(&self) -> Option<&super::QueuePin> {
+        self.inner.pin()
+    }
 }
 
 #[cfg(test)]

@@ -63,6 +63,7 @@ pub(crate) async fn send(
         queue: entity.name.clone(),
         message: Box::new(message),
         ends_with_queue: false,
+        pin: None,
     };
     enlist(scope, txn_id, messages.into_iter().map(step).collect())
 }

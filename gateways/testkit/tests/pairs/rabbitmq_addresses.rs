@@ -1,5 +1,6 @@
 //! The gateway for AMQP 1.0 with the exchanges of that for 0-9-1: what a real RabbitMQ cannot judge.
 
+mod recreated;
 mod rules;
 
 use std::time::Duration;
