@@ -1,12 +1,13 @@
 //! `DLQ` and `ExpiryQueue`, which the installer of Artemis sets up for all queues (ADR 0098).
 //!
-//! A queue has one dead-letter target, so that is a topic with two subscriptions. Each forwards to whatever
-//! has its name, and keeps its messages while that is full or missing.
+//! A queue has one dead-letter target, so that is a topic with two subscriptions. Their messages are
+//! forwarded to whatever has the name `DLQ` or `ExpiryQueue`, and wait while that is full or missing. Nothing
+//! here creates these two unasked, because programs create them too, with settings of their own.
 
 use phalanx_client::headers::dead_letter::REASON;
 use phalanx_client::{
-    AccessAction, Admin, Annotations, Error as ClientError, Extended, Overflow, QueueSettings,
-    SubscriptionSettings, TopicSettings,
+    AccessAction, Admin, Annotations, Declaration, Error as ClientError, Extended, Overflow, Queue,
+    QueueSettings, SubscriptionSettings, TopicSettings,
 };
 use phalanx_gateway::LogLimit;
 use phalanx_gateway::quote::filter_name;
@@ -18,6 +19,8 @@ use crate::{Error, Scope, declarations};
 
 /// Stored in the settings of queues.
 const TOPIC: &str = "amqp.dead-letters";
+/// Expired messages wait here for [`EXPIRY_QUEUE`], because a subscription has no limits of its own.
+const EXPIRED_BACKLOG: &str = "amqp.dead-letters.expired";
 const DEAD_LETTER_QUEUE: &str = "DLQ";
 const EXPIRY_QUEUE: &str = "ExpiryQueue";
 const TARGETS: [&str; 2] = [DEAD_LETTER_QUEUE, EXPIRY_QUEUE];
@@ -37,8 +40,23 @@ pub(crate) async fn create_queue(scope: &Scope, name: &str) -> Result<(), Error>
         }
         return Ok(());
     }
-    let target = or_none(scope, Box::pin(for_queue(scope)).await)?;
-    create_with_target(scope, name, target).await
+    let admin = scope.own_client().admin();
+    if !may_use(scope) || admin.policies().await?.iter().all(|policy| policy.settings.dead_letter.is_none()) {
+        let target = or_none(scope, Box::pin(for_queue(scope)).await)?;
+        return create_with_target(scope, name, target).await.map(drop);
+    }
+    // A queue's own target would override that of a policy, and only the cluster knows which policies match.
+    let Some(queue) = create_with_target(scope, name, None).await? else { return Ok(()) };
+    if queue.policies.iter().all(|policy| policy.settings.dead_letter.is_none())
+        && let Some(target) = or_none(scope, Box::pin(for_queue(scope)).await)?
+    {
+        let admin = admin.only_uid(queue.uid);
+        match Box::pin(admin.update_queue(name, settings_with(Some(target)), Some(queue.version))).await {
+            Ok(_) | Err(ClientError::VersionMismatch { .. }) => {}
+            Err(error) => return Err(error.into()),
+        }
+    }
+    Ok(())
 }
 
 /// The dead-letter target of a new subscription of `carrier`. A subscriber sets nothing up, because it may
@@ -72,11 +90,7 @@ async fn for_queue(scope: &Scope) -> Result<Option<String>, Error> {
         return Ok(None);
     }
     let admin = scope.own_client().admin();
-    // A queue's own target would override that of a policy.
-    if admin.policies().await?.iter().any(|policy| policy.settings.dead_letter.is_some()) {
-        return Ok(None);
-    }
-    // Five objects that nobody has asked for must not use up a quota.
+    // Four objects that nobody has asked for must not use up a quota.
     if is_own_topic(&admin).await?.is_none() && has_quota(&admin, &scope.namespace).await? {
         return Ok(None);
     }
@@ -96,10 +110,14 @@ async fn set_up(scope: &Scope) -> Result<Option<String>, Error> {
             Box::pin(declaring.create_topic_beside(TOPIC, TREE, settings)).await?;
         }
     }
-    for target in TARGETS {
-        if scope.state.names.resolve(&scope.namespace, target).await?.is_none() {
-            create_with_target(scope, target, None).await?;
+    match is_own(&admin, EXPIRED_BACKLOG, declarations::dead_letter_route()).await? {
+        Some(true) => {}
+        Some(false) => {
+            return Err(Error::not_allowed(format!("Another object has the name '{EXPIRED_BACKLOG}'.")));
         }
+        None => Box::pin(create_expired_backlog(&admin)).await?,
+    }
+    for target in TARGETS {
         if !has_route(scope, target).await? {
             let declaring = admin.declaring(declarations::dead_letter_route());
             let settings = route_to(target);
@@ -132,16 +150,33 @@ fn or_none(scope: &Scope, target: Result<Option<String>, Error>) -> Result<Optio
     }
 }
 
-async fn create_with_target(scope: &Scope, name: &str, dead_letter: Option<String>) -> Result<(), Error> {
-    let mut settings =
-        QueueSettings { body_bytes_max: Some(BODY_BYTES_MAX), dead_letter, ..QueueSettings::default() };
-    if name == EXPIRY_QUEUE && is_enabled(scope) {
-        settings.length_max = Some(EXPIRED_COUNT_MAX);
-        settings.bytes_max = Some(EXPIRED_BYTES_MAX);
-        settings.overflow = Overflow::DropOldest;
-    }
+fn settings_with(dead_letter: Option<String>) -> QueueSettings {
+    QueueSettings { body_bytes_max: Some(BODY_BYTES_MAX), dead_letter, ..QueueSettings::default() }
+}
+
+/// `None`: somebody else has created it with other settings.
+async fn create_with_target(
+    scope: &Scope,
+    name: &str,
+    dead_letter: Option<String>,
+) -> Result<Option<Queue>, Error> {
     let admin = scope.own_client().admin().declaring(declarations::queue());
-    match Box::pin(admin.create_queue_beside(name, TREE, settings)).await {
+    match Box::pin(admin.create_queue_beside(name, TREE, settings_with(dead_letter))).await {
+        Ok(queue) => Ok(Some(queue)),
+        Err(ClientError::AlreadyExists { .. }) => Ok(None),
+        Err(error) => Err(error.into()),
+    }
+}
+
+async fn create_expired_backlog(admin: &Admin) -> Result<(), Error> {
+    let mut settings = Extended::<QueueSettings>::default();
+    settings.base.body_bytes_max = Some(BODY_BYTES_MAX);
+    settings.base.length_max = Some(EXPIRED_COUNT_MAX);
+    settings.base.bytes_max = Some(EXPIRED_BYTES_MAX);
+    settings.base.overflow = Overflow::DropOldest;
+    settings.extra.forward_to = Some(EXPIRY_QUEUE.to_owned());
+    let declaring = admin.declaring(declarations::dead_letter_route());
+    match declaring.extended().create_queue(EXPIRED_BACKLOG, TREE, settings, Annotations::new()).await {
         Ok(_) | Err(ClientError::AlreadyExists { .. }) => Ok(()),
         Err(error) => Err(error.into()),
     }
@@ -155,7 +190,8 @@ fn route_to(target: &str) -> Extended<SubscriptionSettings> {
     } else {
         format!("{reason} is null or {reason} != 'expired'")
     };
-    settings.extra.forward_to = Some(target.to_owned());
+    let next = if target == EXPIRY_QUEUE { EXPIRED_BACKLOG } else { target };
+    settings.extra.forward_to = Some(next.to_owned());
     settings
 }
 
@@ -163,10 +199,14 @@ async fn has_route(scope: &Scope, target: &str) -> Result<bool, Error> {
     Ok(scope.state.names.kind(&scope.namespace, &format!("{TOPIC}/{target}")).await?.is_some())
 }
 
-/// `None`: nothing has its name.
 async fn is_own_topic(admin: &Admin) -> Result<Option<bool>, Error> {
-    match admin.declaration_of(TOPIC).await {
-        Ok((_, declaration)) => Ok(Some(declaration == declarations::dead_letter_topic())),
+    is_own(admin, TOPIC, declarations::dead_letter_topic()).await
+}
+
+/// `None`: nothing has the name.
+async fn is_own(admin: &Admin, name: &str, expected: Declaration) -> Result<Option<bool>, Error> {
+    match admin.declaration_of(name).await {
+        Ok((_, declaration)) => Ok(Some(declaration == expected)),
         Err(error) if error.is_queue_missing() => Ok(None),
         Err(error) => Err(error.into()),
     }

@@ -10,7 +10,10 @@ pub(crate) fn topic() -> Declaration {
 }
 
 pub(crate) fn subscription() -> Declaration {
-    PubSubGateway::declaration("subscription", &[Trait::RetriesInTarget, Trait::IgnoresPriority])
+    PubSubGateway::declaration(
+        "subscription",
+        &[Trait::RetriesInTarget, Trait::IgnoresPriority, Trait::ParksRejected],
+    )
 }
 
 /// It only keeps a second reference to messages.

@@ -123,12 +123,20 @@ async fn failing_bindings_forwarding_and_schedules_are_a_warning() {
         shell.run(line).ok();
     }
     let client = Client::connect(cluster.addresses()).await.expect("it connects");
+    let mut forwarding = phalanx_client::Extended::<phalanx_client::QueueSettings>::default();
+    forwarding.extra.forward_to = Some("ledger".to_owned());
+    let awaiting = phalanx_client::Declaration::new("other", "route", [phalanx_client::Trait::AwaitsTarget]);
+    let admin = client.admin().declaring(awaiting);
+    admin.extended().create_queue("route", "", forwarding, Default::default()).await.expect("it is valid");
+    shell.run("check queues route").ok();
+    client.send("route", ["waiting"]).await.expect("it is stored");
     let often = Schedule { name: "often".to_owned(), cron: "* * * * * *".to_owned(), ..Schedule::default() };
     client.admin().put_schedule("ticks", often).await.expect("it is valid");
     for (name, problem) in [
         ("large", "binding orders/large: its target ledger was deleted"),
         ("old", "queue old forwards to ledger, which does not exist"),
         ("copy", "queue orders/copy forwards to ledger"),
+        ("route", "queue route forwards to ledger, which does not exist"),
         ("ticks", "schedule often of ticks has skipped firings"),
     ] {
         wait_until(|| {

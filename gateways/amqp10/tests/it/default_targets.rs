@@ -39,6 +39,13 @@ async fn reject(client: &mut RawClient, queue: &str, body: &str) {
     client.idle(Duration::from_secs(3)).await;
 }
 
+async fn expire(client: &mut RawClient, queue: &str, body: &str) {
+    let link = client.attach(sender(queue)).await.unwrap();
+    let header = Some(Header { ttl: Some(500), ..Header::default() });
+    assert_eq!(client.send(link, &Message { header, ..message(body) }).await, DeliveryState::Accepted);
+    client.idle(Duration::from_secs(3)).await;
+}
+
 async fn parked_count(fixture: &Fixture, queue: &str) -> u64 {
     fixture.native.admin().queue_info(queue).await.unwrap().parked
 }
@@ -53,11 +60,9 @@ async fn expired_messages_reach_the_expiry_queue_and_rejected_and_exhausted_ones
                 client.attach(receiver(target)).await.unwrap();
             }
         }
-        let link = client.attach(sender("jobs")).await.unwrap();
-        let header = Some(Header { ttl: Some(500), ..Header::default() });
-        client.send(link, &Message { header, ..message("late") }).await;
-        client.idle(Duration::from_secs(2)).await;
+        expire(client, "jobs", "late").await;
         reject(client, "jobs", "bad").await;
+        let link = client.attach(sender("jobs")).await.unwrap();
         client.send(link, &message("failing")).await;
         let jobs = client.attach(receiver("jobs")).await.unwrap();
         while let Some(received) = client.drain(jobs, 1).await.pop() {
@@ -72,6 +77,7 @@ async fn expired_messages_reach_the_expiry_queue_and_rejected_and_exhausted_ones
         client.idle(Duration::from_secs(5)).await;
         for (target, expected) in [("ExpiryQueue", &["late"][..]), ("DLQ", &["bad", "failing"])] {
             let link = client.attach(receiver(target)).await.unwrap();
+            client.idle(Duration::from_secs(3)).await;
             let received = client.drain(link, 9).await;
             assert_eq!(bodies(&received), expected);
             let source = received[0].message.message_annotations.get("x-opt-dead-letter-queue");
@@ -87,7 +93,7 @@ async fn dead_letters_wait_for_a_full_or_deleted_dlq_and_never_go_round() {
     let admin = fixture.native.admin();
     reject(client, "jobs", "a").await;
     admin
-        .update_queue("DLQ", QueueSettings { length_max: Some(1), ..QueueSettings::default() }, None)
+        .create_queue("DLQ", QueueSettings { length_max: Some(1), ..QueueSettings::default() })
         .await
         .unwrap();
     reject(client, "jobs", "b").await;
@@ -121,17 +127,56 @@ async fn a_subscription_uses_the_targets_once_they_are_set_up() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_target_of_a_policy_goes_first() {
+async fn the_target_of_a_policy_goes_first_in_the_queues_that_it_matches() {
     let fixture = Fixture::start().await;
     let admin = fixture.native.admin();
     admin.create_queue("failed", QueueSettings::default()).await.unwrap();
     let settings = QueueSettings { dead_letter: Some("failed".into()), ..QueueSettings::default() };
     admin
-        .put_policy(Policy { name: "p".into(), pattern: "#".into(), precedence: 0, settings })
+        .put_policy(Policy { name: "p".into(), pattern: "jobs.#".into(), precedence: 0, settings })
         .await
         .unwrap();
-    reject(&mut fixture.connect().await, "jobs", "bad").await;
-    assert_eq!(fixture.take_all("failed").await, ["bad"]);
+    let client = &mut fixture.connect().await;
+    for queue in ["jobs", "other"] {
+        reject(client, queue, "bad").await;
+        expire(client, queue, "late").await;
+    }
+    assert_eq!(fixture.take_all("failed").await, ["bad", "late"]);
+    for (target, expected) in [("DLQ", "bad"), ("ExpiryQueue", "late")] {
+        client.attach(sender(target)).await.unwrap();
+        assert_eq!(fixture.take_all(target).await, [expected]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn programs_create_the_targets_with_their_own_settings_and_get_what_has_waited() {
+    let fixture = Fixture::start().await;
+    let client = &mut fixture.connect().await;
+    let admin = fixture.native.admin();
+    reject(client, "jobs", "bad").await;
+    expire(client, "jobs", "late").await;
+    for (target, expected) in [("DLQ", "bad"), ("ExpiryQueue", "late")] {
+        admin.create_queue(target, QueueSettings::default()).await.unwrap();
+        assert_eq!(fixture.take_all(target).await, [expected]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn expired_messages_that_nobody_reads_are_limited_and_counted() {
+    const BACKLOG: &str = "amqp.dead-letters.expired";
+    let fixture = Fixture::start().await;
+    let client = &mut fixture.connect().await;
+    let admin = fixture.native.admin();
+    expire(client, "jobs", "a").await;
+    let mut settings = admin.extended().queue_info(BACKLOG).await.unwrap().queue().settings();
+    assert_eq!(settings.base.length_max.replace(2), Some(1_000_000));
+    admin.extended().update_queue(BACKLOG, settings, None, None).await.unwrap();
+    for body in ["b", "c"] {
+        expire(client, "jobs", body).await;
+    }
+    assert_eq!(admin.queue_info(BACKLOG).await.unwrap().dropped_total, 1);
+    client.attach(sender("ExpiryQueue")).await.unwrap();
+    assert_eq!(fixture.take_all("ExpiryQueue").await, ["b", "c"]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -152,6 +197,12 @@ async fn without_the_setting_the_level_the_right_or_spare_quota_a_rejected_messa
         let mut client = RawClient::new(fixture.gateway.socket(peer)).open("").await;
         reject(&mut client, "jobs", "bad").await;
         assert_eq!(parked_count(&fixture, "jobs").await, 1);
+        // This is also how a consumer of AMQP 0-9-1 rejects.
+        fixture.native.send("jobs", ["worse"]).await.unwrap();
+        let mut received = fixture.native.receiver("jobs").receive(1, Duration::ZERO).await.unwrap();
+        received.remove(0).reject().await.unwrap();
+        let is_older = fixture.native.admin().declaration_of("jobs").await.unwrap().1.is_recognised;
+        assert_eq!(parked_count(&fixture, "jobs").await, if is_older { 1 } else { 2 });
         assert_eq!(fixture.native.admin().list_queues().await.unwrap().len(), 1);
     }
 }

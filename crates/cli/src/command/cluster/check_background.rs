@@ -6,7 +6,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures::stream::{self, StreamExt as _};
-use phalanx_client::{Admin, Error, Extended, QueueCondition, QueueFilter, QueueStatsQuery, Subscription};
+use phalanx_client::{
+    Admin, Error, Extended, QueueCondition, QueueFilter, QueueStatsQuery, Subscription, Trait,
+};
 use phalanx_gateway::PART_MARK;
 use phalanx_proto::queue_stats::QueueSelector;
 
@@ -99,10 +101,19 @@ impl BackgroundSearch<'_> {
             },
         };
         self.targets.insert(target.to_owned(), is_missing);
-        if is_missing {
+        if is_missing && !self.awaits_target(source).await? {
             self.problems.push(format!("queue {source} forwards to {target}, which does not exist"));
         }
         Ok(())
+    }
+
+    /// Whether the source's target need not exist yet, because no message waits for it.
+    async fn awaits_target(&self, source: &str) -> Result<bool, Error> {
+        match self.admin.extended().queue_info(source).await {
+            Ok(info) => Ok(info.declaration().traits.has(Trait::AwaitsTarget) && info.ready == 0),
+            Err(error) if error.is_queue_missing() || matches!(error, Error::Denied { .. }) => Ok(false),
+            Err(error) => Err(error),
+        }
     }
 
     async fn check_schedules(&mut self) -> Result<(), Error> {

@@ -57,11 +57,17 @@ impl Queue {
         self.end_and_remove(token, SettleResult::LeaseOver, EndReason::Acked);
     }
 
-    /// Ends a lease whose message the consumer rejected. The message is dead-lettered, or dropped if there is
-    /// no target for that reason.
+    /// Ends a lease whose message the consumer rejected. The message is dead-lettered. If there is no target
+    /// for that reason, it is dropped, or parked with [`Trait::ParksRejected`].
     pub(in crate::queue) fn end_and_reject(&mut self, token: Token, now_ms: TimestampMs, level: u32) {
         self.totals.rejected += 1;
         match self.dead_letter_target(LeaveReason::Rejected) {
+            None if self.traits().has(Trait::ParksRejected) => {
+                let end = LeaseEnd { reason: ReturnReason::Nacked, now_ms };
+                if let Some(lease) = self.park_leased(token, end, ParkReason::Failed) {
+                    self.consumers.record_result(lease.consumer, token, SettleResult::Rejected);
+                }
+            }
             None => self.end_and_remove(token, SettleResult::Rejected, EndReason::Rejected),
             Some(target) => {
                 let end = LeaseEnd { reason: ReturnReason::Nacked, now_ms };

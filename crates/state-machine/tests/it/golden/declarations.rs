@@ -39,6 +39,9 @@ fn each_trait_keeps_its_stored_bit_and_its_name() {
         "comes_in_bulk",
         "ignores_case",
         "ignores_priority",
+        "two_priorities",
+        "parks_rejected",
+        "awaits_target",
     ];
     for (bit, name) in names.into_iter().enumerate() {
         assert_eq!(Traits::from_iter(Trait::named(name)).bits(), 1 << bit, "{name}");
