@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use phalanx_client::headers::amqp10::{TOPIC_COPY, TREE_KEY};
-use phalanx_client::{AccessAction, Client, Error as ClientError, Message, ResourceKind, TopicSettings};
+use phalanx_client::{
+    AccessAction, Client, Declaration, Error as ClientError, Message, ResourceKind, TopicSettings, Trait,
+};
 use phalanx_gateway::{Caller, Callers, Features, LookupCache, RESERVED_PREFIX, Resource, Retention};
 use phalanx_levels::Feature;
 
@@ -255,7 +257,11 @@ impl Names {
         if self.recent_kind(namespace, name).await? == Some(ResourceKind::Topic) {
             return Ok(());
         }
-        let admin = self.own.in_namespace(namespace).admin();
+        let mut admin = self.own.in_namespace(namespace).admin();
+        if name == TREE {
+            // Without a declaration, it would rank priorities like a topic of an earlier release.
+            admin = admin.declaring(Declaration::new("amqp10", "topic tree", [Trait::FeedsByName]));
+        }
         let settings = TopicSettings { body_bytes_max: Some(BODY_BYTES_MAX), ..TopicSettings::default() };
         let created = Box::pin(admin.create_topic(name, settings)).await;
         if self.kind(namespace, name).await? != Some(ResourceKind::Topic) {

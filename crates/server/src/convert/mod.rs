@@ -50,6 +50,12 @@ pub fn dedup_hash(id: &str) -> Option<Id128> {
     Some(Id128::from_bytes(half))
 }
 
+/// The feature level by whose rules a queue or topic ranks its messages, in a shard at `level`. One without a
+/// declaration may have a backlog that ranks as it was sent, so its new messages must do so too.
+pub(crate) fn priority_level(level: u32, is_declared: bool) -> u32 {
+    if is_declared { level } else { level.min(phalanx_levels::Feature::EffectivePriorities.level() - 1) }
+}
+
 /// The stored form of a message's [effective priority](priority).
 #[must_use]
 pub fn effective_priority(message: &v1::Message) -> u32 {

@@ -47,6 +47,21 @@ pub struct LocalQueue {
     pub uid: QueueUid,
     /// The queue's effective settings, with defaults filled in.
     pub settings: QueueSettings,
+    /// Whether the queue has a declaration, which those from below feature level 11 lack.
+    pub is_declared: bool,
+}
+
+impl LocalQueue {
+    /// A queue of the replica's shard, with the settings that the catalog has.
+    pub(crate) fn of_entry(replica: &Arc<Replica>, entry: &QueueEntry) -> Self {
+        let is_declared = entry.declaration.is_some();
+        Self { replica: Arc::clone(replica), uid: entry.uid, settings: entry.settings.clone(), is_declared }
+    }
+
+    /// The feature level by whose rules the queue ranks its messages.
+    pub(crate) fn priority_level(&self) -> u32 {
+        crate::convert::priority_level(self.replica.clock.level(), self.is_declared)
+    }
 }
 
 /// The leader of a group.
@@ -73,14 +88,14 @@ pub async fn resolve(
     let known = state.catalog().group.read(|machine| {
         let entry = machine.catalog_state()?.lookup(namespace, queue)?;
         (entry.state() == QueueState::Live && !entry.is_partitioned())
-            .then(|| (entry.uid, entry.group, entry.settings.clone()))
+            .then(|| (entry.uid, entry.group, entry.declaration.is_some(), entry.settings.clone()))
     });
-    let (uid, group, settings) = match known {
+    let (uid, group, is_declared, settings) = match known {
         Some(known) => known,
         None => {
             let entry = find_new_queue(state, namespace, queue).await?;
             check_has_one_shard(&entry)?;
-            (entry.uid, entry.group, entry.settings)
+            (entry.uid, entry.group, entry.declaration.is_some(), entry.settings)
         }
     };
     match find_leader(state, caller, group).await? {
@@ -91,7 +106,12 @@ pub async fn resolve(
                 .read(|machine| machine.queue_settings(uid).map(|(settings, _)| settings.clone()));
             // While the queue is being created or deleted, the shard may not have it. Fall back to the
             // catalog's settings.
-            Ok(Route::Local(LocalQueue { replica, uid, settings: effective.unwrap_or(settings) }))
+            Ok(Route::Local(LocalQueue {
+                replica,
+                uid,
+                settings: effective.unwrap_or(settings),
+                is_declared,
+            }))
         }
     }
 }

@@ -5,9 +5,10 @@ use std::sync::Arc;
 use phalanx_client::Message;
 use phalanx_client::headers::amqp10::SUBJECT;
 use phalanx_gateway_amqp10_kit::Error;
-use phalanx_gateway_amqp10_kit::message::text_header;
+use phalanx_gateway_amqp10_kit::message::{jms, text_header};
 use phalanx_gateway_amqp10_kit::rabbitmq::Address;
 use phalanx_gateway_amqp10_kit::send::{PendingTransfer, encoded_bytes};
+use phalanx_levels::Feature;
 use tokio::time::Instant;
 
 use super::Amqp10Session;
@@ -76,11 +77,18 @@ impl Amqp10Session {
             None => Receivers::Queues(Target::find_all(&self.session, &mut published, Instant::now()).await?),
         };
         if let (Address::OlderQueue(name), Receivers::Queues(targets)) = (address, &mut receivers) {
-            // RabbitMQ would not drop it for its `absolute-expiry-time`, nor for a priority that it ignores.
+            let drops_head = self.session.queues().drops_head(name).await?;
+            // RabbitMQ would not drop it for its `absolute-expiry-time`.
             let has_ttl = published.properties.expiration.is_some_and(|digits| &digits[..] != b"0");
             message.ttl = message.ttl.filter(|_| has_ttl);
             targets.retain(|target| *target.queue == **name);
-            message.priority = Target::first_priority(targets);
+            // Nor for a priority that it ignores. Selectors must still see that.
+            if drops_head {
+                if self.session.features().has(Feature::IgnoredPriorities) {
+                    jms::ignore_priority(message);
+                }
+                message.priority = Target::first_priority(targets);
+            }
             targets.iter_mut().for_each(|target| target.keep_options_of(message));
             return Ok(receivers);
         }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use phalanx_amqp10_wire::{Attach, DeliveryState, SendError, SenderSettleMode};
 use phalanx_client::{AccessAction, MessageState, Peek, PeekPage, Peeked, unix_ms};
-use phalanx_gateway_amqp10_kit::browse::priority_bands;
+use phalanx_gateway_amqp10_kit::browse::{Priorities, priority_bands};
 use phalanx_gateway_amqp10_kit::connection::{Link, LinkEvent};
 use phalanx_gateway_amqp10_kit::delivery::{check_blocked, check_refusal};
 use phalanx_gateway_amqp10_kit::service_bus_jms::BusForm;
@@ -34,6 +34,8 @@ struct Browser<'a> {
     round: Range<u64>,
     /// A filter for each priority that this round has not finished.
     bands: VecDeque<String>,
+    /// Whether this round has yet to look for negative priorities.
+    lacks_negative_bands: bool,
     /// The position in the first band.
     next_sequence: u64,
     /// The pauses for a full connection since the last transfer.
@@ -60,6 +62,7 @@ pub(super) async fn serve(
         bus_form,
         round: 0..0,
         bands: VecDeque::new(),
+        lacks_negative_bands: false,
         next_sequence: 0,
         blocked_for: Duration::ZERO,
     };
@@ -128,8 +131,12 @@ impl Browser<'_> {
                     break;
                 }
                 self.bands.pop_front();
+            } else if self.lacks_negative_bands {
+                self.bands = Box::pin(self.bands_from(self.round.start, Priorities::Negative)).await?.into();
+                self.lacks_negative_bands = false;
             } else if self.round.end < end_sequence {
-                self.bands = Box::pin(self.next_bands()).await?.into();
+                self.bands = Box::pin(self.bands_from(self.round.end, Priorities::FromZero)).await?.into();
+                self.lacks_negative_bands = true;
                 self.round = self.round.end..end_sequence;
             } else {
                 break;
@@ -139,10 +146,10 @@ impl Browser<'_> {
         Ok(())
     }
 
-    async fn next_bands(&self) -> Result<Vec<String>, Error> {
+    async fn bands_from(&self, sequence: u64, part: Priorities) -> Result<Vec<String>, Error> {
         let admin = self.scope.own_client().admin();
         let info = admin.extended().queue_info(&self.queue.name).await.map_err(source_error)?;
-        priority_bands(&admin, &info, &self.queue.selector, self.round.end).await.map_err(source_error)
+        priority_bands(&admin, &info, &self.queue.selector, sequence, part).await.map_err(source_error)
     }
 
     async fn send_band(&mut self, link: &Link, filter: &str) -> Result<(), Error> {

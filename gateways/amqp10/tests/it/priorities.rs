@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use phalanx_amqp10_wire::{Attach, DeliveryState, Header, Message, Source};
 use phalanx_client::{
-    Conditions, Declaration, Message as NativeMessage, QueueSettings, SubscriptionSettings, TopicSettings,
-    Trait, headers,
+    Annotations, Conditions, Declaration, Extended, Message as NativeMessage, QueueSettings,
+    SubscriptionSettings, TopicSettings, Trait, headers,
 };
 use phalanx_levels::Feature;
 
@@ -49,9 +49,10 @@ async fn messages_without_a_priority_interleave_between_the_higher_and_the_lower
     let fixture = Fixture::start().await;
     let admin = fixture.native.admin();
     admin.create_queue("native", QueueSettings::default()).await.unwrap();
-    admin.declaring(Declaration::recognised()).create_queue("older", QueueSettings::default()).await.unwrap();
-    for queue in ["native", "older", "of-a-link"] {
+    for queue in ["native", "of-a-link"] {
         send_all(&fixture, queue).await;
+        let listed = admin.queue_info(queue).await.unwrap().priorities;
+        assert_eq!(Vec::from_iter(listed.iter().map(|one| one.priority)), [9, 2, 0]);
         assert_eq!(browse(&fixture, queue).await, BY_PRIORITY, "{queue}");
         assert_eq!(fixture.take_all(queue).await, BY_PRIORITY, "{queue}");
     }
@@ -102,4 +103,59 @@ async fn below_its_level_a_message_gets_no_effective_priority() {
     let received = fixture.native.receiver("q").receive(100, Duration::ZERO).await.unwrap();
     assert_eq!(received.len(), SENT.len());
     assert!(received.iter().all(|one| !one.message().headers.contains_key(headers::priority::EFFECTIVE)));
+}
+
+/// Stores what a JMS program has sent below the level of effective priorities.
+async fn send_backlog(fixture: &Fixture, name: &str) {
+    let backlog = [1, 3, 4].map(|priority| NativeMessage::new(format!("old{priority}")).priority(priority));
+    fixture.native.send(name, backlog).await.unwrap();
+}
+
+const AFTER_BACKLOG: [&str; 12] =
+    ["j9", "old4", "j-b", "j4", "old3", "j3", "n2", "old1", "j1", "n-a", "j0", "n-c"];
+
+#[tokio::test(start_paused = true)]
+async fn older_queues_and_topics_rank_new_messages_like_their_backlog() {
+    let fixture = Fixture::start().await;
+    let admin = fixture.native.admin();
+    let older = admin.declaring(Declaration::recognised());
+    older.create_queue("q", QueueSettings::default()).await.unwrap();
+    older.create_topic("t", TopicSettings::default()).await.unwrap();
+    older.create_subscription("t", "s", SubscriptionSettings::default()).await.unwrap();
+    for name in ["q", "t"] {
+        send_backlog(&fixture, name).await;
+        send_all(&fixture, name).await;
+    }
+    assert_eq!(browse(&fixture, "q").await, AFTER_BACKLOG);
+    for queue in ["q", "t/s"] {
+        assert_eq!(fixture.take_all(queue).await, AFTER_BACKLOG, "{queue}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_message_that_is_forwarded_between_an_older_and_a_newer_queue_ranks_as_in_its_target() {
+    let fixture = Fixture::start().await;
+    let admin = fixture.native.admin();
+    let older = admin.declaring(Declaration::recognised());
+    older.create_queue("older", QueueSettings::default()).await.unwrap();
+    admin.create_queue("newer", QueueSettings::default()).await.unwrap();
+    send_backlog(&fixture, "older").await;
+    for (creator, target, expected) in
+        [(&admin, "older", &AFTER_BACKLOG[..]), (&older, "newer", &BY_PRIORITY)]
+    {
+        let source = format!("to-{target}");
+        let mut settings = Extended::<QueueSettings>::default();
+        settings.extra.forward_to = Some(target.to_owned());
+        creator.extended().create_queue(&source, "", settings, Annotations::new()).await.unwrap();
+        send_all(&fixture, &source).await;
+        tokio::time::sleep(Duration::from_secs(2)).await;
+        assert_eq!(fixture.take_all(target).await, expected, "{target}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_topic_of_all_topic_strings_is_no_older_one() {
+    let fixture = Fixture::start().await;
+    fixture.connect().await.attach(sender("q")).await.unwrap();
+    assert!(!fixture.native.admin().declaration_of("amqp.topics").await.unwrap().1.is_recognised);
 }

@@ -2,7 +2,7 @@
 
 use http::StatusCode;
 use phalanx_client::{AccessAction, MessageState, Peek, unix_ms};
-use phalanx_gateway_amqp10_kit::browse::priority_bands;
+use phalanx_gateway_amqp10_kit::browse::{Priorities, priority_bands};
 use serde_json::json;
 
 use super::{Call, Outcome, destination, empty_response, no_memory};
@@ -57,22 +57,27 @@ async fn browse(
     let info = admin.extended().queue_info(&queue).await?;
     let ids = call.state.message_ids.ids(info.queue.uid).await?;
     let selector = call.query.conditions(&ids, info.queue.uid).join(" and ");
-    for filter in Box::pin(priority_bands(&admin, &info, &selector, 0)).await? {
-        let mut next = Some(0);
-        while let Some(from_sequence) = next.filter(|_| remaining > 0) {
-            let peek = Peek {
-                from_sequence,
-                max_messages: remaining.min(PAGE_COUNT_MAX) as u32,
-                filter: filter.clone(),
-                state: Some(MessageState::Ready),
-                ..Peek::default()
-            };
-            let page = admin.peek(&queue, peek).await?;
-            next = page.next_sequence;
-            remaining = remaining.saturating_sub(page.messages.len());
-            for peeked in page.messages {
-                let position = Position::new(&ids, info.queue.uid, peeked.sequence);
-                visit(StoredMessage::new(&peeked.message, position, unix_ms(peeked.enqueued)))?;
+    for part in [Priorities::FromZero, Priorities::Negative] {
+        if remaining == 0 {
+            break;
+        }
+        for filter in Box::pin(priority_bands(&admin, &info, &selector, 0, part)).await? {
+            let mut next = Some(0);
+            while let Some(from_sequence) = next.filter(|_| remaining > 0) {
+                let peek = Peek {
+                    from_sequence,
+                    max_messages: remaining.min(PAGE_COUNT_MAX) as u32,
+                    filter: filter.clone(),
+                    state: Some(MessageState::Ready),
+                    ..Peek::default()
+                };
+                let page = admin.peek(&queue, peek).await?;
+                next = page.next_sequence;
+                remaining = remaining.saturating_sub(page.messages.len());
+                for peeked in page.messages {
+                    let position = Position::new(&ids, info.queue.uid, peeked.sequence);
+                    visit(StoredMessage::new(&peeked.message, position, unix_ms(peeked.enqueued)))?;
+                }
             }
         }
     }

@@ -5,8 +5,6 @@
 //! and its delay, time to live and deduplication id have no effect. This file also prepares the takes of all
 //! other transactions.
 
-use std::sync::Arc;
-
 use phalanx_levels::Feature;
 use phalanx_proto::v1;
 use phalanx_state_machine::catalog::QueueEntry;
@@ -110,9 +108,7 @@ pub(super) async fn prepare_take(
     }
     // A subscription can remove only messages that it has pulled from its topic.
     if entry.kind() == QueueKind::Subscription && check_supported(state, Feature::EditedMoves, "").is_ok() {
-        let replica = Arc::clone(&local.replica);
-        pull_waiting(&LocalQueue { replica, uid: entry.uid, settings: entry.settings.clone() }, deadline)
-            .await?;
+        pull_waiting(&LocalQueue::of_entry(&local.replica, entry), deadline).await?;
     }
     Ok(DeleteMessages { uid: entry.uid, sequences: take.taken.clone(), end_reason: 0 })
 }

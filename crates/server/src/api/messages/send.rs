@@ -68,9 +68,8 @@ pub(super) async fn serve(
         return Ok(v1::SendResponse { later_queue_uid: local.uid, ..v1::SendResponse::default() });
     }
     let send = Send { uid: local.uid, request: id, mandatory: request.mandatory, ..Send::default() };
-    let messages =
-        store_checked(&request.messages, local.settings.body_bytes_max, local.replica.clock.level())
-            .and_then(|messages| super::parts::accept(&request.queue, &local.settings, messages));
+    let messages = store_checked(&request.messages, local.settings.body_bytes_max, local.priority_level())
+        .and_then(|messages| super::parts::accept(&request.queue, &local.settings, messages));
     let reply = match messages {
         Ok(messages) => {
             let command = Command::from(CommandKind::Send(Send { messages, ..send }));

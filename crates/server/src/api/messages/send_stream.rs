@@ -189,7 +189,7 @@ impl SendSession {
                     batch.messages,
                     &self.queue_path,
                     self.local.settings.body_bytes_max,
-                    level,
+                    crate::convert::priority_level(level, self.local.is_declared),
                 )
                 .and_then(|messages| {
                     check_large_headers(&self.state, messages.iter().map(|message| &message.payload))?;

@@ -421,7 +421,8 @@ async fn build_send(
     }
     router::check_has_one_shard(&entry)?;
     let body_bytes_max = if is_transferred(&entry) { BODY_BYTES_MAX } else { entry.settings.body_bytes_max };
-    let messages = new_messages(&send.messages, body_bytes_max, local.replica.clock.level())?;
+    let level = convert::priority_level(local.replica.clock.level(), entry.declaration.is_some());
+    let messages = new_messages(&send.messages, body_bytes_max, level)?;
     check_large_headers(state, messages.iter().map(|message| &message.payload))?;
     let messages =
         if send.moved { messages.into_iter().map(edited_moves::as_moved).collect() } else { messages };

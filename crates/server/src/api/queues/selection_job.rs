@@ -89,9 +89,7 @@ impl AdminCall<'_, v1::SiftRequest> {
             }
             v1::SiftAction::Move => {
                 if !parked && check_supported(self.state, Feature::SubscriptionMoves, "").is_ok() {
-                    let local =
-                        LocalQueue { replica: Arc::clone(replica), uid, settings: entry.settings.clone() };
-                    pull_waiting(&local, self.deadline).await?;
+                    pull_waiting(&LocalQueue::of_entry(replica, entry), self.deadline).await?;
                 }
                 let by_target = if to_origin {
                     group_by_origin(&matched.messages)

@@ -27,12 +27,20 @@ pub(super) struct TargetSettings {
     /// Whether the source knows only what priorities count as there, so that the target needs those of the
     /// payloads.
     pub(super) restores_priorities: bool,
+    /// Whether the target ranks messages by their effective priority, and not by the one that they show.
+    pub(super) has_effective_priorities: bool,
 }
 
 impl TargetSettings {
     /// The stored priority of a message for the target. `in_source` is what it has counted as so far.
     pub(super) fn priority(&self, in_source: u32, message: impl FnOnce() -> v1::Message) -> u32 {
-        if self.restores_priorities { convert::effective_priority(&message()) } else { in_source }
+        if !self.restores_priorities {
+            in_source
+        } else if self.has_effective_priorities {
+            convert::effective_priority(&message())
+        } else {
+            message().priority
+        }
     }
 
     pub(super) fn dedup_hash(&self, id: &str, group: &[u8]) -> Option<phalanx_state_machine::ids::Id128> {
@@ -63,9 +71,19 @@ pub(super) fn target_shard(
             }
             Some(entry) => {
                 let source = catalog.and_then(|catalog| catalog.queue(source));
+                // A subscription gets its priorities from its topic. See `convert::priority_level`.
+                let is_declared = |row: &QueueEntry| {
+                    let topic = row.source.as_ref().and_then(|source| catalog?.queue(source.topic));
+                    topic.unwrap_or(row).declaration.is_some()
+                };
+                let has_effective_priorities = is_declared(entry);
+                // A staged message already has the priority for its target.
+                let ranks_differently = |row: &QueueEntry| {
+                    row.traits().limits_priorities()
+                        || (!row.is_internal() && is_declared(row) != has_effective_priorities)
+                };
                 // A gateway only passes messages on, in the order in which they have left.
-                let restores_priorities =
-                    !entry.is_internal() && source.is_some_and(|row| row.traits().limits_priorities());
+                let restores_priorities = !entry.is_internal() && source.is_some_and(ranks_differently);
                 let source = source.map(|row| &row.settings);
                 let dead_letters_rejected = source.is_some_and(|source| {
                     source.targets_by_name && source.dead_letter_uid != 0 && !source.dead_letter_deleted
@@ -82,6 +100,7 @@ pub(super) fn target_shard(
                         dead_letters_ungrouped: entry.settings.requires_group && dead_letters_rejected,
                         dead_letters_rejected,
                         restores_priorities,
+                        has_effective_priorities,
                     },
                 ))
             }

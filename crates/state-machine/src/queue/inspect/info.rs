@@ -89,6 +89,7 @@ impl Queue {
     }
 
     /// When the first message was sent that could be delivered now, for each priority, the highest first.
+    /// The API has no negative priorities, so the entry for 0 has the oldest message of all up to 0.
     fn offered(&self, topic: Option<&Self>) -> Vec<(u32, TimestampMs)> {
         let mut first = BTreeMap::new();
         let mut note = |rank: Rank, slot: Slot| {
@@ -106,10 +107,13 @@ impl Queue {
         for (sequence, slot) in topic.into_iter().flat_map(|topic| self.waiting_from(topic, 0)).take(steps) {
             note(Rank::new(self.effective_priority(slot.priority()), 0, sequence), slot);
         }
-        let shown = |priority: i32| u32::try_from(priority).unwrap_or(0);
-        first
-            .into_iter()
-            .map(|(Reverse(priority), (_, enqueued_ms))| (shown(priority), enqueued_ms))
-            .collect()
+        let mut shown: Vec<(u32, TimestampMs)> = Vec::new();
+        for (Reverse(priority), (_, enqueued_ms)) in first {
+            match shown.last_mut() {
+                Some((0, oldest_ms)) => *oldest_ms = enqueued_ms.min(*oldest_ms),
+                _ => shown.push((u32::try_from(priority).unwrap_or(0), enqueued_ms)),
+            }
+        }
+        shown
     }
 }

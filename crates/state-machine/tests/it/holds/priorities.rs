@@ -111,3 +111,11 @@ fn a_full_queue_that_ignores_priorities_drops_its_oldest_message() {
     send(&mut world, "", &[0, 4, 4, 0]);
     assert_eq!(order(&mut world), [3, 4]);
 }
+
+#[test]
+fn the_statistics_list_negative_priorities_together_with_0() {
+    let mut world = World::new(false, QueueSettings::default());
+    send(&mut world, "", &[-4, 2, -1, 0]);
+    let offered = world.machine().queue_info(UID).unwrap().offered;
+    assert_eq!(Vec::from_iter(offered.into_iter().map(|(priority, _)| priority)), [2, 0]);
+}

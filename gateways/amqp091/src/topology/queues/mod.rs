@@ -229,6 +229,11 @@ impl<'a> Queues<'a> {
         Ok(queue.is_some_and(|queue| queue.deduplicates()))
     }
 
+    /// Whether a queue has a length limit at which it drops or dead-letters its next message.
+    pub(crate) async fn drops_head(self, queue: &str) -> Result<bool> {
+        Ok(self.session.host.queues.cached(queue).await?.is_some_and(|queue| queue.drops_head))
+    }
+
     /// The priority that a message has in a queue.
     pub(crate) async fn priority(self, queue: &str, wanted: u8) -> Result<u8> {
         let Some(queue) = self.session.host.queues.cached(queue).await? else { return Ok(0) };

@@ -45,6 +45,8 @@ pub(in crate::topology) struct CachedQueue {
     uid: u64,
     /// Whether the nodes decide what a priority counts as in the queue.
     limits_priorities: bool,
+    /// Whether the queue makes room by dropping the message that it would deliver next.
+    pub(super) drops_head: bool,
     /// When its read began.
     read_at: Instant,
 }
@@ -104,6 +106,7 @@ impl QueueStore {
                 may_expire,
                 uid: info.queue.uid,
                 limits_priorities: info.declaration().traits.limits_priorities(),
+                drops_head: info.queue.settings.overflow != phalanx_client::Overflow::Reject,
                 read_at,
             })))
         };

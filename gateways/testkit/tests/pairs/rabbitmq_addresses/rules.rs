@@ -12,12 +12,12 @@ impl Scenario {
         Self::on(broker, Settings::default(), Default::default()).await
     }
 
-    async fn native(&self) -> Client {
+    pub(super) async fn native(&self) -> Client {
         self._running.0.client().await.unwrap()
     }
 
     /// Removes the messages of a queue through the native API. Returns their bodies, joined by spaces.
-    async fn take_all(&self, queue: &str) -> String {
+    pub(super) async fn take_all(&self, queue: &str) -> String {
         let receiver = self.native().await.receiver(queue).auto_ack();
         let received = receiver.receive(100, Duration::from_secs(3)).await.unwrap();
         Vec::from_iter(received.iter().map(|one| String::from_utf8_lossy(&one.message().body))).join(" ")
@@ -53,19 +53,29 @@ async fn a_queue_of_rabbitmq_loses_and_strands_nothing_under_any_of_its_addresse
             assert_eq!(test.take_all("last").await, "2 3");
 
             let copy = format!("{prefix}copy");
-            for priority in [1, 9, 4] {
-                test.send(&copy, &with_priority(&priority.to_string(), priority), None).await;
-            }
             let properties = Some(Properties { absolute_expiry_time: Some(1), ..Properties::default() });
             test.send(&copy, &Message { properties, ..message("late") }, None).await;
             test.client.idle(Duration::from_secs(2)).await;
-            assert_eq!(test.take_all("copy").await, "1 9 4 late");
+            assert_eq!(test.take_all("copy").await, "late");
 
             test.send("/queues/work", &message("bad"), None).await;
             let received = test.receive(&format!("{prefix}work")).await;
             test.client.settle(&received, undeliverable()).await;
             assert_eq!(test.take_all("dead").await, "bad");
         }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn under_its_bare_name_only_an_older_queue_of_rabbitmq_has_priorities_that_it_has_not_declared() {
+    for (mut test, expected) in
+        [(Scenario::start().await, [1, 9, 4]), (Scenario::at_older_level().await, [9, 4, 1])]
+    {
+        for priority in [1, 9, 4] {
+            test.send("copy", &with_priority("m", priority), None).await;
+        }
+        let received = test.native().await.receiver("copy").receive(3, Duration::ZERO).await.unwrap();
+        assert_eq!(Vec::from_iter(received.iter().map(|one| one.message().priority)), expected);
     }
 }
 
