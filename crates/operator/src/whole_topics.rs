@@ -125,9 +125,12 @@ mod tests {
 
     #[test]
     fn the_stored_form_of_a_kept_binding_stays_the_same() {
-        let stored = r#"{"annotations":{"phalanx.covers":"topic"},"filter":"a = 1","pattern":"p","to":"q"}"#;
-        let kept = KeptBinding::from_stored("t/b", stored.as_bytes()).unwrap();
+        // The record's kind, key and value.
+        let golden = include_str!("../tests/golden/kept-binding-11.txt").trim_end();
+        let (key, stored) = golden.split_once(' ').unwrap().1.split_once(' ').unwrap();
+        let kept = KeptBinding::from_stored(key, stored.as_bytes()).unwrap();
         assert_eq!(Coverage::of(&kept.annotations), Some(Coverage::WholeTopic));
-        assert_eq!((kept.key().as_str(), kept.target.as_str(), kept.encode().as_str()), ("t/b", "q", stored));
+        assert_eq!([&kept.topic, &kept.name, &kept.target, &kept.conditions.pattern], ["t", "b", "q", "p"]);
+        assert_eq!(format!("{KEPT_KIND} {} {}", kept.key(), kept.encode()), golden);
     }
 }

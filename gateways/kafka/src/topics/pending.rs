@@ -154,10 +154,7 @@ mod tests {
 
     #[test]
     fn the_stored_form_of_an_unfinished_change_stays_the_same() {
-        let stored = concat!(
-            r#"{"id":7,"partitions":1,"ready":1,"configs":{},"changing":true,"deleting":false,"level":9,"#,
-            r#""pending":{"named":["retain"],"outdated":{"key_ttl":[0,5]},"spared":[3]}}"#
-        );
+        let stored = include_str!("../../tests/golden/topic-11-pending.json").trim_end();
         let row: TopicRow = serde_json::from_str(stored).unwrap();
         assert!(row.pending.as_ref().is_some_and(|pending| pending.concerns(0) && !pending.concerns(3)));
         assert_eq!(serde_json::to_string(&row).unwrap(), stored);
