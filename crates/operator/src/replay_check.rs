@@ -114,7 +114,7 @@ pub(crate) async fn first_offset(log: &TopicLog, place: &Place, end: u64) -> Res
 fn describe(topic: &str, system: &str, offset: u64) -> String {
     format!(
         "{topic} holds a packed {system} batch at offset {offset}, which a consumer gets as one message and \
-         must unpack: a partition packs its records while it has no binding or subscription. `phalanx binding \
-         create --from` delivers them one by one, and `phalanx topic read` shows them"
+         must unpack: a partition packs its records while it has no binding or subscription. `phalanx \
+         binding create --from` delivers them one by one, and `phalanx topic read` shows them"
     )
 }
