@@ -23,7 +23,7 @@ impl QueueEntry {
         self.traits().has(Trait::IgnoresCase) || self.has_entity_mark()
     }
 
-    /// Whether a new row needs all spellings of its name for itself. A dead-letter queue has those of its source.
+    /// Whether a new row needs all spellings of its name. A dead-letter queue has those of its source.
     fn claims_all_spellings(&self) -> bool {
         self.traits().has(Trait::IgnoresCase) && source_of(&self.name) == self.name
     }

@@ -45,7 +45,7 @@ pub(super) async fn remove(
     let binding = found.ok_or_else(|| ObjectError::not_found(id))?;
     if !is_preview {
         let admin = viewer.client.admin();
-        // The feed goes first, since a retry could no longer find it. Few have one, and it needs a permission.
+        // The feed goes first, since a retry could no longer find it. Only its deletion needs a permission.
         let feed = feed_name(&binding.name);
         match callers.own().in_namespace(viewer.namespace()).admin().standalone_subscription(&feed).await {
             Ok(_) => admin.delete_subscription("", &feed).await?,

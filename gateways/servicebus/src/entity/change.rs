@@ -264,8 +264,8 @@ async fn insert(
         Box::pin(create_object(scope, declaration, path, name, settings.clone(), annotations.clone()))
     };
     let mut created = create_as(declaration).await;
-    // Only an older entity may share its path with another spelling (ADR 0097). Any other cause of the refusal
-    // holds for the second attempt too.
+    // Only an older entity may share its path with another spelling (ADR 0097). Any other cause of the
+    // refusal holds for the second attempt too.
     if definition.is_from_file && matches!(created, Err(ClientError::Invalid { .. })) {
         created = create_as(Declaration::recognised()).await;
     }

@@ -92,8 +92,8 @@ pub(crate) async fn find(scope: &Scope, path: &EntityPath) -> Result<Option<Enti
     Ok(meant)
 }
 
-/// Fails if the path means `meant`, and is the exact name of another object. Lists show both, so an update or a
-/// deletion could be for either.
+/// Fails if the path means `meant`, and is the exact name of another object. Lists show both, so an update
+/// or a deletion could be for either.
 pub(crate) async fn require_unambiguous(
     scope: &Scope,
     path: &EntityPath,
@@ -104,8 +104,8 @@ pub(crate) async fn require_unambiguous(
     };
     match Box::pin(read_object(&scope.own_client().admin(), &exact, path)).await {
         Ok(Some(_)) => Err(Error::argument(format!(
-            "'{path}' means the older '{}', but another object has exactly that name. Write the path in lower \
-             case, or use the other object's protocol.",
+            "'{path}' means the older '{}', but another object has exactly that name. Write the path in \
+             lower case, or use the other object's protocol.",
             meant.name
         ))),
         Err(error) if error.condition != Condition::NotFound => Err(error),

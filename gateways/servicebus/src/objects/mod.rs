@@ -175,8 +175,8 @@ fn id_of(viewer: &Viewer, entity: &Entity) -> ObjectId {
     viewer.id(entity.kind.noun(), &entity.address.entity.to_string())
 }
 
-/// Like [`find`], but the entity that is listed under this name wins. In an older pair, the name of the entity
-/// `Orders` is also that of another protocol's queue.
+/// Like [`find`], but the entity that is listed under this name wins. In an older pair, the name of the
+/// entity `Orders` is also that of another protocol's queue.
 async fn find_by_id(scope: &Scope, name: &str) -> Result<Option<Entity>, ObjectError> {
     match find_written(scope, name).await? {
         None => find(scope, name).await,

@@ -1,7 +1,7 @@
 //! Orders the creations of names that are spellings of each other, and predicts which are refused (ADR 0097).
 //!
-//! A path of Service Bus stays with its older object, and the catalog refuses `Orders` while the entity `orders`
-//! exists. So `orders` is created after `Orders`, which gives both the meaning that they had in their original.
+//! A path of Service Bus stays with its older object, and the catalog refuses `Orders` while the entity
+//! `orders` exists. So `orders` is created after `Orders`, and both mean what they did in their original.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -128,7 +128,8 @@ fn a_name_that_is_taken_in_another_spelling_or_by_an_alias_stops_all_before_any_
     let dev = Dev::start(dir.path(), &format!("{GATEWAYS},ibmmq"));
     apply(
         &dev,
-        "queue: [{name: Plain}]\nservicebus: {queue: [{name: orders}]}\nibmmq: {alias: [{name: IN, TARGET: Plain}]}",
+        "queue: [{name: Plain}]\nservicebus: {queue: [{name: orders}]}\n\
+         ibmmq: {alias: [{name: IN, TARGET: Plain}]}",
     );
     let before = dev.shell.run("export").ok();
     for file in [
