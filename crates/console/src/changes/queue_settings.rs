@@ -79,7 +79,10 @@ pub async fn update(request: &PageRequest) -> PageResult<Done> {
         }
         admin.extended().update_subscription(topic, name, settings, None, version).await?;
     } else {
-        admin.extended().update_queue(queue, wanted, None, version).await?;
+        // An update that does not send their list back cannot remove the settings that a gateway has added.
+        let has_added = current.annotations.contains_key(phalanx_levels::added_settings::ANNOTATION);
+        let annotations = has_added.then(|| current.annotations.clone());
+        admin.extended().update_queue(queue, wanted, annotations, version).await?;
     }
     Ok(Done::new(html! { "The settings of " (name(queue)) " are saved." }, request.link_to("queue", queue)))
 }

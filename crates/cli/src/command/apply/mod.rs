@@ -1,5 +1,6 @@
 //! `phalanx apply`: reconciles namespaces with a file of definitions.
 
+mod added_settings;
 mod footprints;
 mod later_partitions;
 mod namespace_plan;

@@ -10,13 +10,14 @@ use phalanx_gateway::Protocol;
 use phalanx_gateway::objects::{Change, Definition, ObjectError, ObjectId, Objects, Section};
 use phalanx_host::PROTOCOLS;
 
+use super::added_settings::keep_added;
 use super::object_steps::{CONCURRENT_REQUESTS_MAX, ObjectStep};
 use crate::command::export;
-use crate::gateway_data::{Ownership, is_internal};
+use crate::gateway_data::Ownership;
 use crate::object_kinds::{self, title};
 use crate::resources::{
-    DEAD_LETTER, DeclaredPolicy, DeclaredSchedule, KNOWN_LEVEL, Observed, POLICY, Plan, Resource,
-    ResourceChange, ResourceFile, SCHEDULE, plan,
+    DeclaredPolicy, DeclaredSchedule, KNOWN_LEVEL, Observed, POLICY, Plan, Resource, ResourceChange,
+    ResourceFile, SCHEDULE, plan,
 };
 use crate::terminal::output::{Failure, Outcome, note};
 
@@ -274,7 +275,7 @@ fn completed(
     }
     let mut file = file.clone();
     export::unmask_native(&mut file, current);
-    keep_routed_dead_letters(&mut file, current, &observed.of_gateways);
+    keep_added(&mut file, current, &observed.of_gateways);
     let mut kept = file.keep_unknown(current.clone(), exported, &observed.of_gateways);
     for (protocol, definitions) in objects {
         export::unmask_objects(&mut file, protocol.name, definitions);
@@ -285,29 +286,6 @@ fn completed(
         note(&format!("kept, since the file may be older: {keys} (`{KNOWN_LEVEL} = {level}` resets them)"));
     }
     file
-}
-
-/// A client's declaration can route the dead letters of a native queue through its gateway. The file's author
-/// need not know of that, and the client would go on rejecting messages into nothing.
-fn keep_routed_dead_letters(file: &mut ResourceFile, current: &ResourceFile, of_gateways: &BTreeSet<String>) {
-    let routed = current.queues.iter().filter(|queue| queue.dead_letter().is_some_and(is_internal));
-    let routed: BTreeMap<_, _> = routed.map(|queue| (&queue.name, queue)).collect();
-    let mut kept = Vec::new();
-    for wanted in &mut file.queues {
-        let is_open = wanted.dead_letter().is_none() && !of_gateways.contains(&wanted.name);
-        let Some(queue) = routed.get(&wanted.name).filter(|_| is_open) else { continue };
-        for key in [DEAD_LETTER, "dead_letter_on"] {
-            let value = wanted.settings.get(key).or(queue.settings.get(key)).cloned();
-            wanted.settings.set(key, value);
-        }
-        kept.push(wanted.name.clone());
-    }
-    if let Some(names) = export::some_of(kept) {
-        note(&format!(
-            "kept, since a client has declared it: the dead-letter target of {} (`queue update` removes it)",
-            escape_line(&names)
-        ));
-    }
 }
 
 fn stored_names(resources: &[Resource]) -> BTreeSet<String> {

@@ -36,11 +36,12 @@ const GATEWAYS_WAIT: Duration = Duration::from_secs(2);
 pub(super) async fn check_queues(client: &Client, args: &CheckQueuesArgs) -> Result<Finding, Error> {
     let query = args.names.query();
     let mut page = queues_in_trouble(&QueueStatsReader::default(), &client.admin(), &query).await?;
-    let (dead, groups, others) = if page.missing_shards.is_empty() {
+    let (dead, groups, others, noted) = if page.missing_shards.is_empty() {
         tokio::join!(
             dead_letter_queues(client, PROTOCOLS),
             list(client, &[Section::ConsumerGroups], false),
             list(client, &SECTIONS, true),
+            list_noted(client),
         )
     } else {
         // The result is critical anyway, and gateways would wait for those shards longer than a monitoring
@@ -91,6 +92,10 @@ pub(super) async fn check_queues(client: &Client, args: &CheckQueuesArgs) -> Res
     }
     add_warnings(&mut finding, &report, background, in_trouble);
     add_discards(&mut finding, &discards, &args.expected_discards);
+    let mut chosen = noted.objects.iter().filter(|object| selector.selects_name(&object.id.name));
+    if let Some(note) = chosen.find_map(note_of) {
+        finding.note(for_monitors(&note));
+    }
     if args.names.name.is_some() || args.names.pattern.is_some() {
         finding.note("only the chosen names were checked".to_owned());
     }
@@ -162,6 +167,20 @@ async fn list(client: &Client, sections: &[Section], only_trouble: bool) -> List
             .await;
     listing.gaps.extend(listing.has_more.then(|| format!("a kind has more than {OBJECTS_MAX} objects")));
     listing
+}
+
+/// Lists the objects that hold only settings, which may have a note.
+async fn list_noted(client: &Client) -> Listing {
+    let query = Query::new("").with_namespace(client.namespace());
+    Kinds::matching(|kind| kind.is_surveyed && kind.section == Section::Other)
+        .list(client, &query, OBJECTS_MAX)
+        .await
+}
+
+/// What an operator should know of an object, although no message is at stake.
+fn note_of(object: &Object) -> Option<String> {
+    let Some(Value::Text(note)) = object.field("note") else { return None };
+    Some(format!("{} {note}", title(&object.id)))
 }
 
 /// The total lag of all groups; `None` unless the lag of each is known.

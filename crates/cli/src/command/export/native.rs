@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use phalanx_levels::added_settings;
+
 use super::some_of;
 use crate::gateway_data::{Ownership, is_internal};
 use crate::resources::{DeclaredQueue, DeclaredTopic, Observed, Resource, ResourceFile, TEMPORARY_PREFIX};
@@ -66,7 +68,13 @@ fn unrouted_dead_letters(file: &ResourceFile) -> Option<String> {
     let is_unrouted = |one: &Resource| {
         one.dead_letter().is_some_and(is_internal) && Ownership::of(one) == Ownership::Native
     };
-    let names = some_of(file.resources().into_iter().filter(is_unrouted).map(|one| one.name()).collect())?;
+    // Only a gateway's policy adds reasons, and that routes the copy too.
+    let follows_policy = |one: &Resource| {
+        let list = one.annotations().and_then(|mut all| all.remove(added_settings::ANNOTATION));
+        list.is_some_and(|list| added_settings::keys(&list).any(|key| key == "dead_letter_on"))
+    };
+    let unrouted = file.resources().into_iter().filter(|one| is_unrouted(one) && !follows_policy(one));
+    let names = some_of(unrouted.map(|one| one.name()).collect())?;
     Some(format!(
         "where a gateway routes the dead letters of {names} (they wait until a client says it again)"
     ))

@@ -121,7 +121,11 @@ pub async fn run(command: QueueCommand, common: &CommonArgs) -> Outcome {
         QueueCommand::Update { name, settings, annotations } => {
             let before = admin.extended().queue_info(&name).await?.queue();
             let wanted = settings.applied_to(before.settings());
-            let annotations = annotations.applied_to(&before.annotations);
+            // An update that does not send their list back cannot remove the settings that a gateway has added.
+            let has_added = before.annotations.contains_key(phalanx_levels::added_settings::ANNOTATION);
+            let annotations = annotations
+                .applied_to(&before.annotations)
+                .or_else(|| has_added.then(|| before.annotations.clone()));
             let queue =
                 admin.extended().update_queue(&name, wanted, annotations, Some(before.version)).await?;
             show(common.output, &queue_json(&queue), || {

@@ -212,8 +212,46 @@ fn a_file_keeps_the_dead_letter_exchange_that_a_client_has_given_its_queue() {
     let target = &shell.json("queue info routed")["settings"]["dead_letter"];
     shell.run(&format!("queue create work --dead-letter {}", super::text(target))).ok();
     let applied = shell.run_with_input("apply -f -", "queue: [{name: work, length_max: 7}]");
-    assert!(applied.err().contains("the dead-letter target of work"), "{}", applied.err());
+    assert!(applied.err().contains("settings of work (dead_letter)"), "{}", applied.err());
     applied.ok();
     let settings = &shell.json("queue info work")["settings"];
     assert_eq!((&settings["dead_letter"], &settings["length_max"]), (target, &json!(7)));
+}
+
+#[test]
+fn a_file_keeps_only_the_added_settings_and_an_update_removes_those_that_it_names() {
+    let dir = tempdir().unwrap();
+    let dev = Dev::start(dir.path(), "--nodes 1 --gateways amqp");
+    let shell = &dev.shell;
+    let file = "queue: [{name: wait}]";
+    shell.run_with_input("apply -f -", file).ok();
+    // This is what a declaration with `x-message-ttl` and `x-max-length` does.
+    shell
+        .run("queue update wait --ttl 5s --ready-max 9 --annotation phalanx.added-settings=ttl,ready_max")
+        .ok();
+    shell.run("queue update wait --lease 7s").ok();
+    let before = shell.json("queue info wait")["settings"].clone();
+    for file in [file, "queue: [{name: wait, annotations: {team: billing}}]"] {
+        let applied = shell.run_with_input("apply -f -", file);
+        assert!(applied.err().contains("settings of wait ("), "{}", applied.err());
+        applied.ok();
+        let after = &shell.json("queue info wait")["settings"];
+        assert_eq!((&after["ttl_ms"], &after["ready_max"]), (&json!(5_000), &json!(9)));
+        assert_ne!(after["lease_ms"], before["lease_ms"]);
+    }
+    shell.run("queue update wait --ttl 0").ok();
+    let after = &shell.json("queue info wait")["settings"];
+    assert!(after["ttl_ms"] != 5_000 && after["ready_max"] == 9, "{after}");
+}
+
+#[test]
+fn a_policy_that_matches_the_queues_of_others_is_a_note_of_the_check() {
+    let dir = tempdir().unwrap();
+    let dev = Dev::start(dir.path(), "--nodes 1 --gateways amqp");
+    let shell = &dev.shell;
+    shell.run("queue create work").ok();
+    let policy = "amqp: {policy: [{name: all, pattern: '.*', definition: {max-length: 5}}]}";
+    shell.run_with_input("apply -f -", policy).ok();
+    let checked = shell.run("check queues").ok();
+    assert!(checked.contains("lacks its full effect") && checked.contains("such as work"), "{checked}");
 }
