@@ -1,4 +1,4 @@
-//! Finds the entities whose path an older object has in another spelling. Clients make no new pair (ADR 0097).
+//! Finds the entities whose path an older object has in another spelling (ADR 0097).
 //!
 //! Each spelling keeps the object that it has reached so far. Either of them may have a backlog and
 //! consumers, so giving the path to one would strand the messages of the other.
