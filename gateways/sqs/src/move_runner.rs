@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use phalanx_client::headers::dead_letter;
 use phalanx_client::{Client, Error, MessageState, Record, Selection, SelectionAction, SelectionProgress};
+use phalanx_gateway::Features;
 use phalanx_gateway::metrics::GaugeGuard;
 use phalanx_gateway::quote::{filter_name, filter_string};
 use serde::{Deserialize, Serialize};
@@ -57,6 +58,7 @@ pub(crate) struct MoveOrder {
 struct Runner {
     own_client: Client,
     caller_client: Client,
+    features: Features,
     order: MoveOrder,
     record_version: u64,
     claimed_at: Instant,
@@ -71,7 +73,9 @@ pub(crate) async fn claim(
     permit: OwnedSemaphorePermit,
 ) -> Result<(), Error> {
     let caller_client = state.client_of(order.caller.as_deref()).in_namespace(own_client.namespace());
-    let mut runner = Runner { own_client, caller_client, order, record_version, claimed_at: Instant::now() };
+    let features = state.features.clone();
+    let mut runner =
+        Runner { own_client, caller_client, features, order, record_version, claimed_at: Instant::now() };
     match runner.renew_claim().await {
         Err(Error::VersionMismatch { .. }) => return Ok(()),
         outcome => outcome?,
@@ -222,7 +226,7 @@ impl Runner {
 
     /// Changes the task where clients list it, if it is still active.
     async fn note(&self, change: impl Fn(&mut MoveTask)) -> Result<(), ApiError> {
-        let noted = store::update(&self.own_client, &self.order.source, |_, annotations| {
+        let noted = store::update(&self.own_client, &self.features, &self.order.source, |_, annotations| {
             if let Some(mut task) = move_task::find_active(annotations, &self.order.task_id) {
                 change(&mut task);
                 move_task::write(annotations, &MoveTask { noted_ms: now_ms(), ..task });

@@ -42,9 +42,9 @@ pub(super) async fn set(call: &Call, mut input: Input) -> Result<Answer, ApiErro
     let apply = |settings: &mut _, annotations: &mut _| attributes::apply(&values, settings, annotations);
     // The queues of other clients keep their ways, unless their retention is set through SQS.
     let change = if values.contains_key("MessageRetentionPeriod") {
-        store::update_retention(&address.client, &address.name, apply).await
+        store::update_retention(&address.client, &call.state.features, &address.name, apply).await
     } else {
-        store::update(&address.client, &address.name, apply).await
+        store::update(&address.client, &call.state.features, &address.name, apply).await
     };
     change?;
     call.state.cache.forget(&address.client, &address.name);

@@ -51,7 +51,7 @@ pub(super) async fn start(call: &Call, mut input: Input) -> Result<Answer, ApiEr
     };
     let lost = lost_task(call, &source, &stored).await?;
     // In the caller's name, which shows that it may manage the queue.
-    let begun = store::update(&source.client, &source.name, |_, annotations| {
+    let begun = store::update(&source.client, &call.state.features, &source.name, |_, annotations| {
         lost.iter().for_each(|lost| move_task::write(annotations, lost));
         let known = move_task::read(annotations);
         if known.iter().any(|known| known.id == task.id) {
@@ -99,7 +99,7 @@ pub(super) async fn cancel(call: &Call, mut input: Input) -> Result<Answer, ApiE
     let (source, stored) = find_queue(call, "SourceArn", &source_arn).await?;
     let unknown = || RESOURCE_NOT_FOUND.with("Task does not exist.");
     let moved = move_task::find_active(&stored.info.queue.annotations, &id).ok_or_else(unknown)?.moved;
-    let cancelled = store::update(&source.client, &source.name, |_, annotations| {
+    let cancelled = store::update(&source.client, &call.state.features, &source.name, |_, annotations| {
         let task = move_task::find_active(annotations, &id).ok_or_else(unknown)?;
         move_task::write(annotations, &MoveTask { status: Status::Cancelling, ..task });
         Ok(())

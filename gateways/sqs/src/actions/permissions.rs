@@ -20,23 +20,25 @@ pub(super) async fn add(call: &Call, mut input: Input) -> Result<Answer, ApiErro
     }
     let queue = call.find_queue(&address).await?;
     let arn = call.queue_arn(&address, &queue).to_string();
-    edit(&address, |before| policy::add(before, &arn, &permission)).await
+    edit(call, &address, |before| policy::add(before, &arn, &permission)).await
 }
 
 pub(super) async fn remove(call: &Call, mut input: Input) -> Result<Answer, ApiError> {
     let address = call.queue_address(&mut input).await?;
     let label = input.required("Label")?;
-    edit(&address, |before| policy::remove(before, &label)).await
+    edit(call, &address, |before| policy::remove(before, &label)).await
 }
 
 async fn edit(
+    call: &Call,
     address: &QueueAddress,
     change: impl Fn(&str) -> Result<String, ApiError> + Send + Sync,
 ) -> Result<Answer, ApiError> {
-    let update = store::update(&address.client, &address.name, |settings, annotations| {
-        let policy = change(attributes::policy(annotations))?;
-        attributes::apply(&AttributeValues::from([("Policy", policy)]), settings, annotations)
-    });
+    let update =
+        store::update(&address.client, &call.state.features, &address.name, |settings, annotations| {
+            let policy = change(attributes::policy(annotations))?;
+            attributes::apply(&AttributeValues::from([("Policy", policy)]), settings, annotations)
+        });
     update.await?;
     Ok(Answer::default())
 }

@@ -64,7 +64,9 @@ async fn find_or_create(
     location.mark(&mut annotations);
     let count = parts::wanted(wanted);
     parts::check(wanted, count)?;
-    match store::create(&address.client, &address.name, settings, count, annotations).await {
+    match store::create(&address.client, &call.state.features, &address.name, settings, count, annotations)
+        .await
+    {
         // Somebody else has created it meanwhile.
         Err(Error::AlreadyExists { .. }) => {
             let existing = store::find(&address.client, &address.name).await?;

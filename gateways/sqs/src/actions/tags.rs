@@ -27,7 +27,7 @@ pub(super) async fn tag(call: &Call, mut input: Input) -> Result<Answer, ApiErro
         return Err(missing("Tags"));
     }
     let change = |_: &mut _, annotations: &mut Annotations| add(tags.clone(), annotations);
-    store::update(&address.client, &address.name, change).await?;
+    store::update(&address.client, &call.state.features, &address.name, change).await?;
     Ok(Answer::default())
 }
 
@@ -41,7 +41,7 @@ pub(super) async fn untag(call: &Call, mut input: Input) -> Result<Answer, ApiEr
         remove(&keys, annotations);
         Ok(())
     };
-    store::update(&address.client, &address.name, change).await?;
+    store::update(&address.client, &call.state.features, &address.name, change).await?;
     Ok(Answer::default())
 }
 

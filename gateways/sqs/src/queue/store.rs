@@ -2,7 +2,8 @@
 //! know, such as tags.
 
 use phalanx_client::{Annotations, Client, Error, Extended, ExtraQueueSettings, QueueInfo, QueueSettings};
-use phalanx_gateway::has_relayed_dead_letters;
+use phalanx_gateway::{Features, has_relayed_dead_letters};
+use phalanx_levels::Feature;
 
 use crate::declarations;
 use crate::wire::errors::{ApiError, INVALID_ATTRIBUTE_VALUE};
@@ -44,6 +45,7 @@ pub async fn find(client: &Client, name: &str) -> Result<StoredQueue, Error> {
 /// [`Error::AlreadyExists`].
 pub async fn create(
     client: &Client,
+    features: &Features,
     name: &str,
     settings: QueueSettings,
     parts: Option<u32>,
@@ -53,10 +55,7 @@ pub async fn create(
     let mut settings = Extended::new(settings, as_in_sqs(ExtraQueueSettings::default(), name));
     settings.extra.parts = parts;
     settings.fair_by.take_if(|_| parts.is_some());
-    write_settings(settings, |settings| {
-        admin.extended().create_queue(name, "", settings, annotations.clone())
-    })
-    .await
+    admin.extended().create_queue(name, "", as_of(features, settings), annotations).await.map(drop)
 }
 
 /// Changes settings and annotations of a queue. If others change them at the same time, `change` is called
@@ -66,23 +65,26 @@ pub async fn create(
 /// Those of `change`; if the queue does not exist.
 pub async fn update(
     client: &Client,
+    features: &Features,
     name: &str,
     change: impl Fn(&mut QueueSettings, &mut Annotations) -> Result<(), ApiError>,
 ) -> Result<(), ApiError> {
-    update_with(client, name, false, change).await
+    update_with(client, features, name, false, change).await
 }
 
 /// Updates a queue so that a new retention also reaches the messages that it holds.
 pub(crate) async fn update_retention(
     client: &Client,
+    features: &Features,
     name: &str,
     change: impl Fn(&mut QueueSettings, &mut Annotations) -> Result<(), ApiError>,
 ) -> Result<(), ApiError> {
-    update_with(client, name, true, change).await
+    update_with(client, features, name, true, change).await
 }
 
 async fn update_with(
     client: &Client,
+    features: &Features,
     name: &str,
     sets_retention: bool,
     change: impl Fn(&mut QueueSettings, &mut Annotations) -> Result<(), ApiError>,
@@ -113,12 +115,10 @@ async fn update_with(
         extra.delay_retroactive |= super::name::is_fifo(name) && settings.delay != queue.settings.delay;
         extra.targets_by_name |=
             (is_older || has_new_target) && super::attributes::has_redrive_policy(&annotations);
-        let update = write_settings(Extended::new(settings, extra), |settings| {
-            admin.extended().update_queue(name, settings, Some(annotations.clone()), Some(queue.version))
-        });
-        match update.await {
+        let settings = as_of(features, Extended::new(settings, extra));
+        match admin.extended().update_queue(name, settings, Some(annotations), Some(queue.version)).await {
             Err(Error::VersionMismatch { .. }) if attempts_left > 0 => {}
-            outcome => return outcome.map_err(ApiError::from),
+            outcome => return outcome.map(drop).map_err(ApiError::from),
         }
     }
 }
@@ -130,32 +130,17 @@ fn as_in_sqs(mut extra: ExtraQueueSettings, name: &str) -> ExtraQueueSettings {
     extra
 }
 
-/// Writes settings. A cluster that is being upgraded gets them without those of feature level 10, 9 or 5.
-async fn write_settings<T, F>(
-    mut settings: Extended<QueueSettings>,
-    write: impl Fn(Extended<QueueSettings>) -> F,
-) -> Result<(), Error>
-where
-    F: Future<Output = Result<T, Error>>,
-{
-    match write(settings.clone()).await {
-        Err(error) if error.needs_feature_level() => {}
-        outcome => return outcome.map(drop),
+/// Leaves out the settings that a cluster would refuse until it is upgraded.
+fn as_of(features: &Features, mut settings: Extended<QueueSettings>) -> Extended<QueueSettings> {
+    settings.extra.delay_retroactive &= features.has(Feature::Ends);
+    settings.extra.targets_by_name &= features.has(Feature::NamedTargets);
+    if !features.has(Feature::DeliverySettings) {
+        settings.extra.ttl_retroactive = false;
+        settings.extra.batch_by_group = false;
     }
-    settings.extra.delay_retroactive = false;
-    settings.extra.targets_by_name = false;
-    match write(settings.clone()).await {
-        Err(error) if error.needs_feature_level() => {}
-        outcome => return outcome.map(drop),
+    if !features.has(Feature::GatewayOptions) {
+        settings.base.dead_letter_on.clear();
+        settings.base.count_all_deliveries = false;
     }
-    settings.extra.ttl_retroactive = false;
-    settings.extra.batch_by_group = false;
-    match write(settings.clone()).await {
-        Err(error) if error.needs_feature_level() => {
-            settings.base.dead_letter_on.clear();
-            settings.base.count_all_deliveries = false;
-            write(settings).await.map(drop)
-        }
-        outcome => outcome.map(drop),
-    }
+    settings
 }
