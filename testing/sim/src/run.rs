@@ -207,6 +207,7 @@ impl Run {
             }
             shared.prepared.load(Relaxed)
         })?;
+        self.check_founding_level()?;
         self.wait_for_standbys().map_err(stuck)?;
         let grows = self.mix.has(Feature::Shards);
         if grows {

@@ -21,6 +21,17 @@ pub(super) fn founding_level(seed: u64) -> u32 {
 }
 
 impl Run {
+    /// A cluster that began at the newest level would pass, and test no upgrade.
+    pub(super) fn check_founding_level(&self) -> Result<(), Violation> {
+        let wanted = founding_level(self.config.seed);
+        let found = self.world.feature_level();
+        if self.config.kind != RunKind::Upgrade || found == Some(wanted) {
+            return Ok(());
+        }
+        let evidence = format!("the cluster has the feature level {found:?} instead of {wanted}");
+        Err(Violation { invariant: "founding level".to_owned(), evidence })
+    }
+
     /// Has an operator upgrade the cluster, from some time within the next `within_ms` on.
     pub(super) fn begin_upgrade(&mut self, within_ms: u64) {
         if self.config.kind != RunKind::Upgrade {
