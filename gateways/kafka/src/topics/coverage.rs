@@ -50,13 +50,7 @@ impl Reader {
 
 impl Topics {
     /// Gives the `added` partitions what the `existing` ones have for the whole topic.
-    pub(super) async fn cover(
-        &self,
-        name: &str,
-        existing: &[i32],
-        added: &[i32],
-        start: Place,
-    ) -> Result<(), Error> {
+    pub(super) async fn cover(&self, name: &str, existing: &[i32], added: &[i32]) -> Result<(), Error> {
         if added.is_empty() {
             return Ok(());
         }
@@ -68,7 +62,7 @@ impl Topics {
             if wanted == copied {
                 return Ok(());
             }
-            let copy = |index| self.replace_readers(partition_name(name, index), &copied, &wanted, &start);
+            let copy = |index| self.replace_readers(partition_name(name, index), &copied, &wanted);
             for_each_partition(added.to_vec(), copy).await?;
             copied = wanted;
         }
@@ -126,13 +120,12 @@ impl Topics {
         log: String,
         copied: &Readers,
         wanted: &Readers,
-        start: &Place,
     ) -> Result<(), Error> {
         for (name, old) in copied.iter().filter(|(name, old)| wanted.get(*name) != Some(old)) {
             ok_if_missing(self.change_reader(&log, name, old, wanted.get(name)).await)?;
         }
         for (name, reader) in wanted {
-            match self.create_reader(&log, name, reader, start).await {
+            match self.create_reader(&log, name, reader).await {
                 Ok(()) => {}
                 // An operator's command was here first.
                 Err(Error::AlreadyExists { .. })
@@ -148,15 +141,11 @@ impl Topics {
         Ok(())
     }
 
-    async fn create_reader(
-        &self,
-        log: &str,
-        name: &str,
-        reader: &Reader,
-        start: &Place,
-    ) -> Result<(), Error> {
+    async fn create_reader(&self, log: &str, name: &str, reader: &Reader) -> Result<(), Error> {
         let admin = self.own.admin();
-        let start = Some(start.clone());
+        // Native programs can send to a partition as soon as it exists, and so can producers that knew it
+        // before an operator deleted it.
+        let start = Some(Place::Earliest);
         let annotations = reader.annotations.clone();
         match &reader.kind {
             ReaderKind::Binding { target, conditions } => {

@@ -3,7 +3,7 @@
 //! Whoever recreates a topic with Kafka's tools knows of no binding, and the consumers of its target would
 //! notice nothing. Subscriptions end with their topic, which their consumers are told.
 
-use phalanx_client::{Error, Place};
+use phalanx_client::Error;
 use phalanx_levels::Feature;
 use phalanx_operator::whole_topics::{Coverage, KeptBinding};
 
@@ -84,8 +84,7 @@ impl Topics {
             }
         }
         let none = Readers::new();
-        let create =
-            |index| self.replace_readers(partition_name(topic, index), &none, &wanted, &Place::Earliest);
+        let create = |index| self.replace_readers(partition_name(topic, index), &none, &wanted);
         for_each_partition(0..partition_count, create).await?;
         for kept in all {
             kept.delete(&self.own).await?;

@@ -5,7 +5,7 @@
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use parking_lot::Mutex;
-use phalanx_client::{Annotations, Error, Extended, Place, Topic};
+use phalanx_client::{Annotations, Error, Extended, Topic};
 
 use super::pending::PendingSettings;
 use super::{TopicRow, Topics, partition_name};
@@ -47,8 +47,7 @@ impl Topics {
         for_each_partition(0..row.ready, update).await?;
         let lost = lost.lock().clone();
         let others: Vec<i32> = (0..row.ready).filter(|index| !lost.contains(index)).collect();
-        // Producers know these partitions, and may already have stored a batch whole.
-        self.cover(name, &others, &lost, Place::Latest).await
+        self.cover(name, &others, &lost).await
     }
 
     /// Creates the partitions that are not ready, with the bindings and subscriptions of the whole topic.
@@ -60,8 +59,7 @@ impl Topics {
         if row.ready == 0 {
             return self.restore_bindings(name, row.partitions).await;
         }
-        // A native program may have sent to a partition as soon as it was there.
-        self.cover(name, &Vec::from_iter(0..row.ready), &Vec::from_iter(added), Place::Earliest).await
+        self.cover(name, &Vec::from_iter(0..row.ready), &Vec::from_iter(added)).await
     }
 
     pub(super) async fn delete_partitions(&self, name: &str, row: &TopicRow, from: i32) -> Result<(), Error> {
