@@ -89,9 +89,19 @@ def _changed_files(source: Path, corrections: list[Correction]) -> dict[str, str
             files[name] = files[name].replace(GATEWAY_IMPORT, re.findall("const HEAD_BYTES_MAX.*", module)[0])
     main = f"{PACKAGE}/tests/it/main.rs"
     files[main] = "#![allow(unused)] " + files[main]
-    used = {name.replace("_", "-") for name in re.findall(r"(?<![:\w])(\w+)::", "\n".join(files.values()))}
+    code = "\n".join([*files.values(), *_borrowed_modules(source, files)])
+    used = {name.replace("_", "-") for name in re.findall(r"(?<![:\w])(\w+)::", code)}
     head, _, rest = (source / PACKAGE / "Cargo.toml").read_text().partition("[lints]")
     needed = {line for line in rest.splitlines() if re.split("[. ]", line)[0].replace("_", "-") in used}
     files[f"{PACKAGE}/Cargo.toml"] = "\n".join([head, "[dev-dependencies]", *sorted(needed)])
     files["Cargo.toml"] = (source / "Cargo.toml").read_text().partition("\n[profile")[0]
     return files
+
+
+def _borrowed_modules(source: Path, files: dict[str, str]) -> list[str]:
+    """The modules that the tests include from other packages, whose dependencies they need too."""
+    return [
+        ((source / name).parent / path).read_text()
+        for name, text in files.items()
+        for path in re.findall(r'#\[path = "(.+)"\]', text)
+    ]
