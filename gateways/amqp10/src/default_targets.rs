@@ -12,13 +12,12 @@ use phalanx_client::{
 use phalanx_gateway::LogLimit;
 use phalanx_gateway::quote::filter_name;
 use phalanx_gateway_amqp10_kit::names::BODY_BYTES_MAX;
+use phalanx_gateway_amqp10_kit::stored_names::DEFAULT_DEAD_LETTER_TOPIC as TOPIC;
 use phalanx_gateway_amqp10_kit::topics::TREE;
 use phalanx_levels::Feature;
 
 use crate::{Error, Scope, declarations};
 
-/// Stored in the settings of queues.
-const TOPIC: &str = "amqp.dead-letters";
 /// Expired messages wait here for [`EXPIRY_QUEUE`], because a subscription has no limits of its own.
 const EXPIRED_BACKLOG: &str = "amqp.dead-letters.expired";
 const DEAD_LETTER_QUEUE: &str = "DLQ";

@@ -250,11 +250,9 @@ impl Forwarder<'_> {
         if !copies.is_empty() {
             return Ok(Routing::To(copies));
         }
-        if let Some(routing) = self.keep_unroutable(stored, &death, &rule, missing).await? {
-            return Ok(routing);
-        }
         let is_cycle = route.queues.iter().any(|name| death.is_cycle(name));
-        Ok(if is_cycle { Routing::Cycle } else { Routing::To(copies) })
+        let dropped = if is_cycle { Routing::Cycle } else { Routing::To(copies) };
+        Ok(self.keep_unroutable(stored, &death, &rule, missing).await?.unwrap_or(dropped))
     }
 
     /// What becomes of a letter for which the exchange has no queue. `None`: it is dropped.

@@ -8,7 +8,7 @@ mod native_queues;
 mod new_queues;
 mod set;
 
-use phalanx_client::{AccessAction, Extended, Queue};
+use phalanx_client::{AccessAction, Extended, Queue, Trait};
 use phalanx_gateway::{LogLimit, Resource};
 
 use super::Session;
@@ -67,7 +67,8 @@ impl<'a> Policies<'a> {
     /// The queues that the caller may see, for [`Self::missed_queues`].
     pub(crate) async fn lasting_queues(self) -> Result<Vec<Extended<Queue>>> {
         let mut queues = self.session.client().admin().extended().list_queues().await?;
-        queues.retain(|queue| !queue.name.starts_with('~'));
+        // A queue that awaits its target only carries another gateway's dead letters.
+        queues.retain(|one| !one.name.starts_with('~') && !one.declaration().traits.has(Trait::AwaitsTarget));
         Ok(queues)
     }
 

@@ -74,6 +74,7 @@ fn is_open(queue: &Extended<Queue>) -> bool {
         || queue.name.starts_with('~')
         || !queue.owner.is_empty()
         || declaration.traits.has(Trait::OwnDeadLetterQueue)
+        || declaration.traits.has(Trait::AwaitsTarget)
         || of_policies.any(|settings| settings.dead_letter.is_some() || !settings.dead_letter_on.is_empty()))
 }
 
