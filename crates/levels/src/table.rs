@@ -289,6 +289,5 @@ features! {
     /// AMQP 1.0: the queues that links create get `DLQ` and `ExpiryQueue`, or the rules that a record names.
     LinkQueues = 11,
     /// The settings that a gateway has added to a queue outlast the creations and updates that omit them.
-    /// RabbitMQ: the queues of other protocols get the dead-letter exchange of a policy.
     AddedSettings = 11,
 }

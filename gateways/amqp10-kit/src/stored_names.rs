@@ -5,8 +5,6 @@
 pub const ENTITY_ANNOTATION: &str = "servicebus.entity";
 /// Follows the name of a Service Bus entity in that of its dead-letter queue.
 pub const DEAD_LETTER_SUFFIX: &str = "/$deadletterqueue";
-/// The topic that sorts the dead letters of the queues that links create into `DLQ` and `ExpiryQueue`.
-pub const DEFAULT_DEAD_LETTER_TOPIC: &str = "amqp.dead-letters";
 /// The annotation that has `QLOCAL` on each queue that was defined for IBM MQ.
 pub const MQ_TYPE_ANNOTATION: &str = "ibmmq.type";
 /// The annotation that has the `DEFPRTY` of such a queue, as a digit.

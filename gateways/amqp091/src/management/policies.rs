@@ -26,11 +26,7 @@ pub(super) async fn answer(call: &Call<'_>, path: &[&str], is_operator: bool) ->
             }
             let is_new = session.policies().put(policy.clone()).await?;
             session.policies().apply().await?;
-            if !session
-                .policies()
-                .missed_queues(&policy, &session.policies().lasting_queues().await?)
-                .is_empty()
-            {
+            if !session.policies().missed_queues(&policy, &session.queues().list().await?).is_empty() {
                 call.warn(MISSES_QUEUES);
             }
             Ok(Reply::stored(is_new))

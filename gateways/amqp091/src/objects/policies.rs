@@ -1,6 +1,6 @@
 //! Policies and operator policies.
 
-use phalanx_client::{Extended, Queue};
+use phalanx_client::Queue;
 use phalanx_gateway::objects::{
     Change, Definition, Detail, Field, Footprint, Object, ObjectError, ObjectId, Problem, Table, Value,
 };
@@ -16,7 +16,7 @@ pub(super) async fn list(session: &Session, kind: &str) -> Result<Vec<Object>> {
     let policies = session.policies().list().await?;
     let of_kind = policies.iter().filter(|policy| kind_of(policy.is_operator) == kind);
     let of_kind: Vec<_> = of_kind.collect();
-    let queues = if of_kind.is_empty() { Vec::new() } else { session.policies().lasting_queues().await? };
+    let queues = if of_kind.is_empty() { Vec::new() } else { session.queues().list().await? };
     Ok(of_kind.into_iter().map(|policy| object(session, policy, &queues)).collect())
 }
 
@@ -28,7 +28,8 @@ pub(super) async fn describe(session: &Session, id: &ObjectId) -> Result<Detail>
             governed.push(vec![Field::new("name", link_to(session, &object)), Field::new("kind", kind)]);
         }
     };
-    for queue in &session.queues().list().await? {
+    let queues = session.queues().list().await?;
+    for queue in &queues {
         if let Some(DeclaredQueue { is_quorum, .. }) = DeclaredQueue::of(queue) {
             consider("queue", Destination::Queue(queue.name.clone()), PolicyTarget::Queue { is_quorum });
         } else if !session.policies().in_force_for_foreign(queue).is_empty() {
@@ -41,7 +42,6 @@ pub(super) async fn describe(session: &Session, id: &ObjectId) -> Result<Detail>
             consider("exchange", Destination::Exchange(exchange.name), PolicyTarget::Exchange);
         }
     }
-    let queues = session.policies().lasting_queues().await?;
     Ok(Detail::new(object(session, &policy, &queues)).with_table(governed))
 }
 
@@ -94,7 +94,7 @@ async fn find(session: &Session, kind: &str, name: &str) -> Result<Option<Policy
     Ok(policies.find(|policy| policy.name == name && kind_of(policy.is_operator) == kind))
 }
 
-fn object(session: &Session, policy: &Policy, queues: &[Extended<Queue>]) -> Object {
+fn object(session: &Session, policy: &Policy, queues: &[Queue]) -> Object {
     let mut object = Object::new(id_of(session, kind_of(policy.is_operator), &policy.name))
         .with_field("pattern", policy.pattern.as_str())
         .with_field("apply_to", policy.apply_to.as_str())

@@ -15,7 +15,7 @@ use tokio_util::task::TaskTracker;
 use super::dead_letters::{self, DeadLetterRoutes};
 use super::delays::DelayQueue;
 use super::errors::{ObjectName, Result};
-use super::policies::{PolicyApplier, route_new_queues};
+use super::policies::PolicyApplier;
 use super::queues::{DeclaredQueue, ExclusiveOwners, LengthLimits, QueueStore};
 use super::records::{KIND, RecordStore};
 use super::rights::CompiledPermissions;
@@ -69,7 +69,6 @@ impl VirtualHost {
             client.clone(),
             Arc::clone(&records),
             Arc::clone(&dead_letter_routes),
-            features.clone(),
             Arc::clone(&length_limits),
         );
         let host = Arc::new(Self {
@@ -108,7 +107,6 @@ impl VirtualHost {
                     .run_until_cancelled_owned(dead_letters::forward_all(Arc::clone(self), memory.clone())),
             );
             self.spawn(shutdown.clone().run_until_cancelled_owned(Sweeper::new(Arc::clone(self)).run()));
-            self.spawn(shutdown.clone().run_until_cancelled_owned(route_new_queues(Arc::clone(self))));
             let host = Arc::clone(self);
             self.spawn(shutdown.clone().run_until_cancelled_owned(async move { host.failures.run().await }));
         });

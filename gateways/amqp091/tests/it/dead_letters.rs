@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use phalanx_client::{DeadLetterReason, QueueSettings};
+use phalanx_client::QueueSettings;
 use phalanx_gateway::objects::Definition;
 use phalanx_gateway_amqp091::codec::method::*;
 use phalanx_gateway_amqp091::codec::{FieldTable, Properties};
@@ -101,13 +101,10 @@ async fn dead_letters_of_one_nack_keep_the_order_of_their_deliveries_and_their_p
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_reject_is_parked_in_a_queue_that_cannot_get_the_exchange_of_its_policy() {
+async fn a_reject_is_parked_in_a_native_queue_that_lacks_the_exchange_of_its_policy() {
     let (fixture, _) = Fixture::with_queue(&[]).await;
     let admin = fixture.native.admin();
-    let dead_letter_on = vec![DeadLetterReason::MaxDeliveries];
-    let settings =
-        QueueSettings { dead_letter: Some("q".into()), dead_letter_on, ..QueueSettings::default() };
-    admin.create_queue("own", settings).await.unwrap();
+    admin.create_queue("own", QueueSettings::default()).await.unwrap();
     let spec = serde_json::json!({"pattern": "^own$", "definition": {"dead-letter-exchange": "amq.fanout"}});
     let policy = Definition::new("policy", "p", serde_json::from_value(spec).unwrap());
     fixture.gateway.objects().await.apply("amqp", "default", &policy, false).await.unwrap();

@@ -296,7 +296,7 @@ impl<'a> Import<'a> {
             lacks.push(format!("not supported, and left out: {}", ignored.join(", ")));
         }
         if let Some(first) =
-            session.policies().missed_queues(&policy, &session.policies().lasting_queues().await?).first()
+            session.policies().missed_queues(&policy, &session.queues().list().await?).first()
         {
             lacks.push(format!("it {}, such as '{first}'", MISSES_QUEUES));
         }

@@ -16,7 +16,6 @@ use phalanx_gateway::relay::{
     Interruption, Method, Move, Mover, Outgoing, Progress, Relay, RelayMemory, SendReport, Source,
 };
 use phalanx_gateway::{LogLimit, Resource};
-use phalanx_gateway_amqp10_kit::stored_names::DEFAULT_DEAD_LETTER_TOPIC;
 use phalanx_levels::Feature;
 use tokio_util::sync::CancellationToken;
 
@@ -28,7 +27,6 @@ use crate::message::AmqpMessage;
 use crate::topology::delays::{DELAY_QUEUE, Delay, copies_of_due, wait_for_queue};
 use crate::topology::errors::{Result, access_refused, precondition_failed};
 use crate::topology::host::VirtualHost;
-use crate::topology::policies::DefaultTarget;
 use crate::topology::records::DeadLetterRoute;
 use crate::topology::rights::publisher_to;
 
@@ -247,33 +245,11 @@ impl Forwarder<'_> {
         if let Some(error) = refusal {
             return Ok(Routing::Refused(copies, error));
         }
-        if !copies.is_empty() {
-            return Ok(Routing::To(copies));
+        if copies.is_empty() && self.is_at_least_once(&death.queue, missing).await? {
+            return Ok(Routing::Later("the dead-letter exchange leads to no queue"));
         }
-        let is_cycle = route.queues.iter().any(|name| death.is_cycle(name));
-        let dropped = if is_cycle { Routing::Cycle } else { Routing::To(copies) };
-        Ok(self.keep_unroutable(stored, &death, &rule, missing).await?.unwrap_or(dropped))
-    }
-
-    /// What becomes of a letter for which the exchange has no queue. `None`: it is dropped.
-    async fn keep_unroutable(
-        &self,
-        stored: &Message,
-        death: &Death,
-        rule: &DeadLetterRoute,
-        missing: &mut HashSet<Arc<str>>,
-    ) -> Result<Option<Routing>> {
-        let later = Routing::Later("the dead-letter exchange leads to no queue");
-        if rule.policies_of.is_none() {
-            return Ok(self.is_at_least_once(&death.queue, missing).await?.then_some(later));
-        }
-        // The owner of another protocol's queue has not asked for the exchange, and its gateway may keep these.
-        let Some(source) = self.host.queues.cached(&death.queue).await? else { return Ok(None) };
-        if source.default_target == Some(DefaultTarget::OfLinks) {
-            let queue = DEFAULT_DEAD_LETTER_TOPIC.into();
-            return Ok(Some(Routing::To(vec![Outgoing { namespace: None, queue, message: stored.clone() }])));
-        }
-        Ok(death.is_rejection().then_some(later))
+        let is_cycle = copies.is_empty() && route.queues.iter().any(|name| death.is_cycle(name));
+        Ok(if is_cycle { Routing::Cycle } else { Routing::To(copies) })
     }
 
     /// Dead letters without a target are kept while the queue of this name asks for that.

@@ -59,10 +59,6 @@ impl Death {
             .unwrap_or(newest)
     }
 
-    pub(super) fn is_rejection(&self) -> bool {
-        self.reason == "rejected"
-    }
-
     /// Whether the message would cycle forever if it went to this queue.
     pub(super) fn is_cycle(&self, target: &str) -> bool {
         self.trail.lines().any(|queue| queue == target)

@@ -16,7 +16,6 @@ mod targets;
 
 use std::sync::Arc;
 
-use phalanx_client::Queue;
 use phalanx_gateway::relay::{RelayMemory, Relays};
 use ring::digest::{SHA256, digest};
 
@@ -41,12 +40,6 @@ pub(super) fn transit_index(queue: &str) -> u8 {
 
 pub(super) fn transit_queue(index: u8) -> String {
     format!("{KIND}.dead-letters.{index}")
-}
-
-/// Whether the queue's dead letters come to this gateway.
-pub(super) fn uses_transit_queue(queue: &Queue) -> bool {
-    let target = queue.settings.dead_letter.as_ref();
-    target.is_some_and(|target| *target == transit_queue(transit_index(&queue.name)))
 }
 
 /// Forwards from each transit queue that is in use and from the delay queue, until this future is dropped.

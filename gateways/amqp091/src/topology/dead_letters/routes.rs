@@ -8,7 +8,7 @@ use phalanx_client::{Client, Queue, QueueSettings};
 use phalanx_gateway::Election;
 
 use super::forwarder::ATTEMPTS_MAX;
-use super::{transit_index, transit_queue, uses_transit_queue};
+use super::{transit_index, transit_queue};
 use crate::topology::errors::Result;
 use crate::topology::queues::{DeclaredQueue, QueueStore};
 use crate::topology::records::{DeadLetterRoute, Entry, RecordStore, created_ms, dead_letter_key};
@@ -56,9 +56,15 @@ impl DeadLetterRoutes {
             .cloned()
     }
 
-    /// Whether this is another protocol's queue that has the dead-letter exchange of a policy.
+    /// Whether the queue's dead letters come to this gateway.
+    pub(in crate::topology) fn uses_transit_queue(&self, queue: &Queue) -> bool {
+        let target = queue.settings.dead_letter.as_ref();
+        target.is_some_and(|target| *target == transit_queue(transit_index(&queue.name)))
+    }
+
+    /// Whether this is a native queue that has the dead-letter exchange of a policy.
     pub(in crate::topology) fn follows_policies(&self, queue: &Queue) -> bool {
-        uses_transit_queue(queue) && self.find(queue).is_some_and(|route| route.policies_of.is_some())
+        self.uses_transit_queue(queue) && self.find(queue).is_some_and(|route| route.policies_of.is_some())
     }
 
     /// Like [`Self::find`], with the version of whatever record has the route's key, or 0.

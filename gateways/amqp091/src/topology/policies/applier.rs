@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use phalanx_client::{Client, Error, Extended, Queue};
-use phalanx_gateway::Features;
 use phalanx_levels::Feature;
 
 use super::change::follow_policies;
@@ -21,7 +20,6 @@ pub(in crate::topology) struct PolicyApplier {
     pub(super) client: Client,
     pub(super) records: Arc<RecordStore>,
     pub(super) dead_letter_routes: Arc<DeadLetterRoutes>,
-    pub(super) features: Features,
     length_limits: Arc<LengthLimits>,
 }
 
@@ -30,10 +28,9 @@ impl PolicyApplier {
         client: Client,
         records: Arc<RecordStore>,
         dead_letter_routes: Arc<DeadLetterRoutes>,
-        features: Features,
         length_limits: Arc<LengthLimits>,
     ) -> Self {
-        Self { client, records, dead_letter_routes, features, length_limits }
+        Self { client, records, dead_letter_routes, length_limits }
     }
 
     /// Changes the settings of the declared queues for which the policies now say something else, and of

@@ -5,10 +5,9 @@
 mod applier;
 mod change;
 mod native_queues;
-mod new_queues;
 mod set;
 
-use phalanx_client::{AccessAction, Extended, Queue, Trait};
+use phalanx_client::{AccessAction, Queue};
 use phalanx_gateway::{LogLimit, Resource};
 
 use super::Session;
@@ -18,8 +17,7 @@ use super::keys::{changes_queues, is_of_federation};
 use super::queues::DeclaredQueue;
 use super::records::{Entry, Policy, policy_key};
 pub(super) use applier::PolicyApplier;
-pub(super) use native_queues::{DEAD_LETTER_KEYS, DefaultTarget};
-pub(super) use new_queues::route_new_queues;
+pub(super) use native_queues::DEAD_LETTER_KEYS;
 pub(super) use set::PolicySet;
 pub(crate) use set::PolicyTarget;
 use set::ROUTING_KEYS;
@@ -53,7 +51,7 @@ impl<'a> Policies<'a> {
         table.policies.find(name, target, is_operator).map(|policy| policy.name.clone())
     }
 
-    /// The keys of the policies that are in force for a queue of another protocol.
+    /// The keys of the policies that are in force for a native queue.
     pub(crate) fn in_force_for_foreign(self, queue: &Queue) -> Arguments {
         let routes = &self.session.host.dead_letter_routes;
         let Some(route) = routes.find(queue).filter(|_| routes.follows_policies(queue)) else {
@@ -64,29 +62,29 @@ impl<'a> Policies<'a> {
         keys.filter_map(|(key, value)| Some((key.to_owned(), value?.into()))).collect()
     }
 
-    /// The queues that the caller may see, for [`Self::missed_queues`].
-    pub(crate) async fn lasting_queues(self) -> Result<Vec<Extended<Queue>>> {
-        let mut queues = self.session.client().admin().extended().list_queues().await?;
-        // A queue that awaits its target only carries another gateway's dead letters.
-        queues.retain(|one| !one.name.starts_with('~') && !one.declaration().traits.has(Trait::AwaitsTarget));
-        Ok(queues)
-    }
-
-    /// The names of those `queues` that a stored policy would change further, had they been declared here.
-    /// Their owners have not asked for its limits, which may delete messages.
-    pub(crate) fn missed_queues<'q>(self, policy: &Policy, queues: &'q [Extended<Queue>]) -> Vec<&'q str> {
+    /// The names of those `queues` that a stored policy would change, had they been declared here. Their
+    /// owners have not asked for its limits, which may delete messages.
+    pub(crate) fn missed_queues<'q>(self, policy: &Policy, queues: &'q [Queue]) -> Vec<&'q str> {
         let keys = || policy.definition.keys().filter(|key| changes_queues(key));
         if keys().next().is_none() {
             return Vec::new();
         }
+        let host = &self.session.host;
         let only_routes = keys().all(|key| DEAD_LETTER_KEYS.contains(&key.as_str()));
-        let is_missed = |queue: &&Extended<Queue>| {
-            let target = PolicyTarget::Queue { is_quorum: false };
-            self.name_for(&queue.name, target, policy.is_operator).is_some_and(|name| name == policy.name)
-                && DeclaredQueue::of(queue).is_none()
-                && !(only_routes && self.session.host.policy_applier.can_route(queue))
+        let is_missed = |queue: &&Queue| {
+            if only_routes && host.dead_letter_routes.follows_policies(queue) {
+                return false;
+            }
+            let table = host.records.read();
+            let found = table.policies.find(
+                &queue.name,
+                PolicyTarget::Queue { is_quorum: false },
+                policy.is_operator,
+            );
+            found.is_some_and(|found| found.name == policy.name) && DeclaredQueue::of(queue).is_none()
         };
-        queues.iter().filter(is_missed).map(|queue| queue.name.as_str()).collect()
+        let lasting = queues.iter().filter(|queue| !queue.name.starts_with('~'));
+        lasting.filter(is_missed).map(|queue| queue.name.as_str()).collect()
     }
 
     /// Creates or replaces a policy. Returns whether it is new. [`Self::apply`] must follow.

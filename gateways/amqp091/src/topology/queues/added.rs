@@ -24,10 +24,6 @@ pub(in crate::topology) fn listing_added(
     annotations
 }
 
-pub(in crate::topology) fn is_added(queue: &Queue, key: &str) -> bool {
-    added_keys(queue).any(|added| added == key)
-}
-
 /// Whether the queue has any other annotation than the list.
 pub(in crate::topology) fn is_annotated(queue: &Queue) -> bool {
     queue.annotations.keys().any(|key| key != ANNOTATION)

@@ -13,10 +13,10 @@ use super::requirements::{DEAD_LETTER_EXCHANGE, Fulfilment, Requirements, Unmet}
 use super::{DeclaredQueue, Queues, is_annotated, listing_added};
 use crate::error::ReplyError;
 use crate::topology::arguments::Arguments;
-use crate::topology::dead_letters::{store_grants, uses_transit_queue};
+use crate::topology::dead_letters::store_grants;
 use crate::topology::errors::{Result, precondition_failed};
 use crate::topology::keys::changes_queues;
-use crate::topology::policies::{DEAD_LETTER_KEYS, DefaultTarget};
+use crate::topology::policies::DEAD_LETTER_KEYS;
 
 /// The arguments that would drop messages which were stored without them, or would not reach those.
 const NEEDS_EMPTY_QUEUE: [&str; 4] = ["x-message-ttl", "x-max-length", "x-max-length-bytes", "x-overflow"];
@@ -31,8 +31,7 @@ impl Queues<'_> {
         let host = &self.session.host;
         let queue = info.queue();
         host.records.sync_for(Instant::now()).await?;
-        if wanted.own_dead_letter_exchange().is_none()
-            && self.may_route_by_policy(&queue, wanted.is_quorum).await?
+        if self.may_route_by_policy(info, wanted).await?
             && !Box::pin(host.policy_applier.route_native(&queue, wanted.is_quorum)).await?
         {
             return Ok(false);
@@ -42,14 +41,12 @@ impl Queues<'_> {
             return Ok(true);
         }
         let (route, route_version) = host.dead_letter_routes.find_with_version(&queue);
-        // An argument takes precedence over a policy.
-        let route = route.filter(|one| one.policies_of.is_none());
-        let default = DefaultTarget::of(&queue).filter(|_| wanted.own_dead_letter_exchange().is_some());
-        let compared = default.map_or_else(|| queue.clone(), |default| default.restore(&queue));
+        // The route of a policy that has ended is no obstacle.
+        let route = route.filter(|one| one.policies_of.is_none() || queue.settings.dead_letter.is_some());
         let wanted =
             &DeclaredQueue { set_at_level: host.length_limits.mark_for(&wanted.arguments), ..wanted.clone() };
         let implied = self.settings_with_marks(&queue.name, wanted, &Arguments::new());
-        let outcome = Requirements::new(wanted, implied, &compared).fulfil(route.as_ref());
+        let outcome = Requirements::new(wanted, implied, &queue).fulfil(route.as_ref());
         let first = match &outcome {
             Ok(Fulfilment { changed, .. }) if changed.is_empty() => return Ok(true),
             Ok(Fulfilment { changed, .. }) => changed[0],
@@ -90,21 +87,7 @@ impl Queues<'_> {
         }
     }
 
-    /// Gives a new queue the dead-letter exchange of a policy before a consumer can reject a message.
-    pub(super) async fn route_by_policy(self, name: &str) -> Result<()> {
-        let host = &self.session.host;
-        host.records.sync_for(Instant::now()).await?;
-        if host.records.read().policies.has_dead_letter_exchange()
-            && let Some(info) = host.queues.info(name).await?
-            && !uses_transit_queue(&info.queue)
-            && self.may_route_by_policy(&info.queue(), false).await?
-        {
-            host.policy_applier.apply(vec![info.queue()]).await?;
-        }
-        Ok(())
-    }
-
-    /// Whether a policy promises a dead-letter exchange to a queue that cannot get it, and that would drop a
+    /// Whether a policy promises a dead-letter exchange to a queue that has not got it, and that would drop a
     /// rejected message. Only for such a queue does this read anything.
     pub(crate) async fn must_park_rejected(self, name: &str) -> bool {
         let host = &self.session.host;
@@ -121,13 +104,16 @@ impl Queues<'_> {
             }
     }
 
-    /// Whether a policy has a dead-letter exchange that the queue can get.
-    async fn may_route_by_policy(self, queue: &Extended<Queue>, is_quorum: bool) -> Result<bool> {
+    /// Whether a policy has a dead-letter exchange that the queue would get, had the caller created it.
+    async fn may_route_by_policy(self, info: &Extended<QueueInfo>, wanted: &DeclaredQueue) -> Result<bool> {
         let host = &self.session.host;
-        let definition = host.records.read().policies.definition(&queue.name, is_quorum);
+        let name = &info.queue.name;
+        let definition = host.records.read().policies.definition(name, wanted.is_quorum);
         Ok(definition.contains_key("dead-letter-exchange")
-            && host.policy_applier.can_route(queue)
-            && host.client.admin().kind_of(&queue.name).await? == ResourceKind::Queue)
+            && wanted.own_dead_letter_exchange().is_none()
+            && host.features.has(Feature::Declarations)
+            && self.check_may_change(info, wanted, &[DEAD_LETTER_EXCHANGE]).is_ok()
+            && host.client.admin().kind_of(name).await? == ResourceKind::Queue)
     }
 
     fn check_may_change(

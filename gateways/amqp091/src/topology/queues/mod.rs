@@ -16,17 +16,15 @@ mod reserved;
 mod store;
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use phalanx_client::{AccessAction, ConsumerInfo, Extended, Queue, QueueInfo};
 use phalanx_gateway::RESERVED_PREFIX;
 use tokio::time::Instant;
 
 use super::errors::{Result, is_valid_name, precondition_failed};
-use super::policies::DefaultTarget;
 use super::{LEAVING_WAIT, Session, wait_for_dead_letters};
 use crate::error::ReplyError;
-pub(super) use added::{is_added, is_annotated, listing_added};
+pub(super) use added::{is_annotated, listing_added};
 pub(crate) use consumer_timeout::DeclaredTimeout;
 pub(crate) use declare::QueueDeclaration;
 use declare::RECONNECT_WAIT;
@@ -124,11 +122,7 @@ impl<'a> Queues<'a> {
 
     /// Checks that a queue exists and is not exclusive to another connection.
     pub(crate) async fn check(self, name: &str) -> Result<QueueStatus> {
-        let info = self.usable(name).await?;
-        if DefaultTarget::of(&info.queue()).is_some() {
-            Box::pin(self.route_by_policy(name)).await?;
-        }
-        Ok(QueueStatus::for_consumers(&info))
+        Ok(QueueStatus::for_consumers(&*self.usable(name).await?))
     }
 
     /// Whether the queue exists. The caller's permission to use it must have been checked.
@@ -217,9 +211,6 @@ impl<'a> Queues<'a> {
         self.session.authorize(AccessAction::Observe, object, LOOK_UP)?;
         let queue = self.session.host.queues.cached(name).await?.ok_or_else(|| self.not_found(name))?;
         self.session.owner.check_may_use(object, queue.declared.as_ref())?;
-        if queue.default_target.is_some() && !queue.was_used.swap(true, Ordering::Relaxed) {
-            Box::pin(self.route_by_policy(name)).await?;
-        }
         Ok(queue.status.clone())
     }
 

@@ -1,7 +1,6 @@
 //! Looks up and deletes queues in the gateway's own name, together with their bindings.
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use phalanx_client::{Client, DeadLetterReason, Extended, Queue, QueueInfo, Trait};
@@ -11,7 +10,6 @@ use tokio::time::Instant;
 
 use super::{DeclaredQueue, QueueStatus, is_client_queue};
 use crate::topology::errors::Result;
-use crate::topology::policies::DefaultTarget;
 use crate::topology::records::{Destination, Entry, RecordStore, StoredEntry, created_ms};
 
 /// How long a lookup is used for work that is done for each message.
@@ -35,11 +33,7 @@ pub(in crate::topology) struct QueueStore {
 pub(in crate::topology) struct CachedQueue {
     pub(super) status: QueueStatus,
     pub(super) declared: Option<DeclaredQueue>,
-    /// For another protocol's queue that can have the dead-letter exchange of a policy.
-    pub(in crate::topology) default_target: Option<DefaultTarget>,
     pub(super) drops_rejected: bool,
-    /// Whether a consumer has used this entry.
-    pub(super) was_used: AtomicBool,
     /// Whether the queue has `x-expires` and no consumer, so that it may expire before this cache entry does.
     may_expire: bool,
     uid: u64,
@@ -100,9 +94,7 @@ impl QueueStore {
             Ok(Some(Arc::new(CachedQueue {
                 status,
                 declared: DeclaredQueue::of(&info.queue),
-                default_target: DefaultTarget::of(&info.queue()),
                 drops_rejected: drops_rejected(&info),
-                was_used: AtomicBool::new(false),
                 may_expire,
                 uid: info.queue.uid,
                 limits_priorities: info.declaration().traits.limits_priorities(),

@@ -100,7 +100,7 @@ pub(super) struct DeadLetterRoute {
     /// Dead letters name their queue by this.
     #[serde(default)]
     pub(super) queue_uid: u64,
-    /// For another protocol's queue whose route follows the policies: the type that they are looked up for.
+    /// For a native queue whose route follows the policies: the type of queue that they are looked up for.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) policies_of: Option<String>,
     /// The routes of deleted queues of this name, newest first.

@@ -1,97 +1,11 @@
 //! What declarations and policies add to the queues of other protocols, and how it outlasts their owners' calls.
 
-use phalanx_client::{
-    Annotations, Declaration, Extended, Policy, QueueSettings, SubscriptionSettings, TopicSettings,
-};
-use phalanx_gateway_amqp10_kit::stored_names::DEFAULT_DEAD_LETTER_TOPIC;
+use phalanx_client::{Annotations, Extended, QueueSettings};
 
 use super::foreign_queues::{assert_rejected_reach, policy_to_queue, to_queue, with_native};
 use super::*;
 
 const SECOND: Option<Duration> = Some(Duration::from_secs(1));
-
-async fn with_policy() -> Fixture {
-    let fixture = Fixture::start().await;
-    fixture.queue("dead", json!({})).await;
-    fixture.policy(policy_to_queue("dead")).await;
-    fixture
-}
-
-#[tokio::test(start_paused = true)]
-async fn the_expired_messages_of_a_queue_that_is_newer_than_the_policy_reach_its_exchange() {
-    let fixture = with_policy().await;
-    let settings = QueueSettings { ttl: SECOND, ..QueueSettings::default() };
-    fixture.client.admin().create_queue("q", settings).await.unwrap();
-    fixture.client.send("q", ["m"]).await.unwrap();
-    assert_eq!(fixture.next("dead").await.unwrap().message().body, "m");
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_new_queue_has_the_exchange_of_a_policy_before_its_first_consumer() {
-    let fixture = with_policy().await;
-    for name in ["consumed", "polled"] {
-        fixture.client.admin().create_queue(name, QueueSettings::default()).await.unwrap();
-    }
-    fixture.other.queues().check("consumed").await.unwrap();
-    assert!(fixture.settings("consumed").await.dead_letter.is_some());
-    fixture.other.queues().check_cached("polled").await.unwrap();
-    assert!(fixture.settings("polled").await.dead_letter.is_some());
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_policy_takes_the_place_of_the_default_target_of_a_link_and_leaves_it_what_is_unroutable() {
-    let fixture = Fixture::start().await;
-    let admin = fixture.client.admin();
-    admin.create_topic(DEFAULT_DEAD_LETTER_TOPIC, TopicSettings::default()).await.unwrap();
-    let filter =
-        format!("$${} = 'rejected'", phalanx_gateway::quote::filter_name("phalanx-dead-letter-reason"));
-    let rejected = SubscriptionSettings { filter, ..SubscriptionSettings::default() };
-    admin.create_subscription(DEFAULT_DEAD_LETTER_TOPIC, "DLQ", rejected).await.unwrap();
-    let settings =
-        QueueSettings { dead_letter: Some(DEFAULT_DEAD_LETTER_TOPIC.into()), ..Default::default() };
-    admin.declaring(Declaration::new("other", "queue", [])).create_queue("q", settings).await.unwrap();
-    let before = fixture.settings("q").await;
-    fixture.queue("dead", json!({})).await;
-    fixture.policy(policy_to_queue("dead")).await;
-    assert_rejected_reach(&fixture, "dead").await;
-    fixture.policy(policy_to_queue("missing")).await;
-    assert_rejected_reach(&fixture, "amqp.dead-letters/DLQ").await;
-    fixture.policy(json!({})).await;
-    assert_eq!(fixture.settings("q").await, before);
-    assert!(admin.queue_info("q").await.unwrap().queue.annotations.is_empty());
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_rejected_message_of_another_protocols_queue_waits_until_the_exchange_leads_somewhere() {
-    let fixture = with_native(QueueSettings::default()).await;
-    fixture.policy(policy_to_queue("dead")).await;
-    fixture.client.send("q", ["m"]).await.unwrap();
-    fixture.next("q").await.unwrap().reject().await.unwrap();
-    sleep(SWEPT).await;
-    fixture.queue("dead", json!({})).await;
-    sleep(Duration::from_secs(200)).await;
-    assert_eq!(fixture.next("dead").await.unwrap().message().body, "m");
-}
-
-#[tokio::test(start_paused = true)]
-async fn an_argument_or_a_native_policy_takes_precedence_over_the_exchange_of_a_policy() {
-    let fixture = with_native(QueueSettings::default()).await;
-    let admin = fixture.client.admin();
-    admin.create_queue("governed", QueueSettings::default()).await.unwrap();
-    for name in ["dead", "chosen"] {
-        fixture.queue(name, json!({})).await;
-    }
-    let settings = QueueSettings { dead_letter: Some("chosen".into()), ..QueueSettings::default() };
-    let policy = Policy { name: "p".into(), pattern: "governed".into(), precedence: 0, settings };
-    admin.put_policy(policy).await.unwrap();
-    fixture.policy(policy_to_queue("dead")).await;
-    fixture.queue("q", to_queue("chosen")).await;
-    sleep(SWEPT).await;
-    assert_rejected_reach(&fixture, "chosen").await;
-    fixture.client.send("governed", ["m"]).await.unwrap();
-    fixture.next("governed").await.unwrap().reject().await.unwrap();
-    assert!(fixture.next("chosen").await.is_some());
-}
 
 #[tokio::test(start_paused = true)]
 async fn an_owner_that_creates_and_updates_its_queue_again_keeps_what_a_client_has_declared() {
@@ -126,19 +40,18 @@ async fn an_owner_that_creates_and_updates_its_queue_again_keeps_what_a_client_h
 
 #[tokio::test(start_paused = true)]
 async fn the_exchange_of_a_policy_does_not_disturb_the_owner_of_a_queue() {
-    let fixture = with_policy().await;
+    let fixture = with_native(QueueSettings::default()).await;
     let admin = fixture.client.admin();
-    let annotations = Annotations::from([("team".to_owned(), "billing".into())]);
-    for _ in 0..2 {
-        admin.extended().create_queue("q", "", Extended::default(), annotations.clone()).await.unwrap();
-        sleep(SWEPT).await;
-    }
+    fixture.queue("dead", json!({})).await;
+    fixture.policy(policy_to_queue("dead")).await;
+    fixture.queue("q", json!({})).await;
+    admin.create_queue("q", QueueSettings::default()).await.unwrap();
     admin.update_queue("q", QueueSettings::default(), None).await.unwrap();
     assert_rejected_reach(&fixture, "dead").await;
     let mut settings = fixture.settings("q").await;
     settings.dead_letter = Some("dead".into());
     let queue = admin.extended().update_queue("q", settings, None, None).await.unwrap();
-    assert!(queue.settings.dead_letter_on.is_empty() && queue.annotations == annotations);
+    assert!(queue.settings.dead_letter_on.is_empty() && queue.annotations.is_empty());
 }
 
 #[tokio::test(start_paused = true)]

@@ -160,7 +160,7 @@ async fn an_older_queue_still_ignores_arguments_unless_that_loses_dead_letters()
 async fn a_policy_leaves_the_queue_of_another_protocol_alone_and_says_so() {
     let fixture = with_native(QueueSettings::default()).await;
     fixture.queue("own", json!({})).await;
-    let queues = fixture.one.policies().lasting_queues().await.unwrap();
+    let queues = fixture.one.queues().list().await.unwrap();
     for (definition, missed) in [(json!({"ha-mode": "all"}), &[][..]), (json!({"message-ttl": 1}), &["q"])] {
         let policy = fixture.policy(definition).await;
         assert_eq!(fixture.one.policies().missed_queues(&policy, &queues), missed);
@@ -180,15 +180,17 @@ pub(super) async fn assert_rejected_reach(fixture: &Fixture, target: &str) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_native_queue_follows_the_dead_letter_exchange_of_policies() {
+async fn a_declared_native_queue_follows_the_dead_letter_exchange_of_policies() {
     let fixture = with_native(QueueSettings::default()).await;
     let before = fixture.settings("q").await;
     for name in ["dead", "later"] {
         fixture.queue(name, json!({})).await;
     }
     let policy = fixture.policy(policy_to_queue("dead")).await;
+    assert_eq!(fixture.settings("q").await, before, "no client has declared it");
+    fixture.queue("q", json!({})).await;
     assert_rejected_reach(&fixture, "dead").await;
-    let queues = fixture.one.policies().lasting_queues().await.unwrap();
+    let queues = fixture.one.queues().list().await.unwrap();
     assert!(fixture.one.policies().missed_queues(&policy, &queues).is_empty());
 
     let mut definition = policy_to_queue("later");
