@@ -58,8 +58,8 @@ traits! {
     IgnoresPriority = 10, "ignores_priority",
     /// All priorities below 5 count as 0, and all others as 5, as in a quorum queue of RabbitMQ.
     TwoPriorities = 11, "two_priorities",
-    /// A rejected message that no dead-letter target takes is parked instead of dropped, for brokers whose
-    /// consumers cannot discard a message in that way.
+    /// A rejected message that no dead-letter target takes is parked instead of dropped, for queues whose
+    /// consumers count on a target.
     ParksRejected = 12, "parks_rejected",
     /// The target of its forwarding is created only when a program wants it. So a missing target is no
     /// failure while no message waits.

@@ -11,13 +11,14 @@ use phalanx_client::{
 };
 use phalanx_gateway::LogLimit;
 use phalanx_gateway::quote::filter_name;
-use phalanx_gateway_amqp10_kit::names::BODY_BYTES_MAX;
-use phalanx_gateway_amqp10_kit::stored_names::DEFAULT_DEAD_LETTER_TOPIC as TOPIC;
+use phalanx_gateway_amqp10_kit::names::{BODY_BYTES_MAX, Node};
 use phalanx_gateway_amqp10_kit::topics::TREE;
 use phalanx_levels::Feature;
 
 use crate::{Error, Scope, declarations};
 
+/// Stored in the settings of queues.
+const TOPIC: &str = "amqp.dead-letters";
 /// Expired messages wait here for [`EXPIRY_QUEUE`], because a subscription has no limits of its own.
 const EXPIRED_BACKLOG: &str = "amqp.dead-letters.expired";
 const DEAD_LETTER_QUEUE: &str = "DLQ";
@@ -129,8 +130,44 @@ async fn set_up(scope: &Scope) -> Result<Option<String>, Error> {
             ))
             .await?;
         }
+        Box::pin(follow(scope, target)).await?;
     }
     Ok(Some(TOPIC.to_owned()))
+}
+
+/// If `name` is that of a target, and its messages wait for a missing queue, sends them to the queue that a
+/// link reaches by that name. An alias or an entity of Service Bus is stored under another one.
+pub(crate) async fn follow(scope: &Scope, name: &str) -> Result<(), Error> {
+    if !TARGETS.contains(&name) || !is_enabled(scope) {
+        return Ok(());
+    }
+    let names = &scope.state.names;
+    let found = match names.resolve(&scope.namespace, name).await {
+        Ok(None) => names.service_bus_entity(&scope.namespace, name).await?,
+        Err(error) if !error.is_transient() => None,
+        found => found?,
+    };
+    let Some(Node::Queue(stored)) = found else { return Ok(()) };
+    let route = if name == EXPIRY_QUEUE { EXPIRED_BACKLOG.to_owned() } else { format!("{TOPIC}/{name}") };
+    let admin = scope.own_client().admin();
+    if is_own(&admin, &route, declarations::dead_letter_route()).await? != Some(true) {
+        return Ok(());
+    }
+    let queue = admin.extended().queue_info(&route).await?.queue();
+    let Some(awaited) = &queue.extra.forward_to else { return Ok(()) };
+    if *awaited == stored || names.kind(&scope.namespace, awaited).await?.is_some() {
+        return Ok(());
+    }
+    if name == EXPIRY_QUEUE {
+        let mut settings = queue.settings();
+        settings.extra.forward_to = Some(stored);
+        admin.extended().update_queue(&route, settings, None, None).await?;
+    } else {
+        let mut settings = route_to(name);
+        settings.extra.forward_to = Some(stored);
+        admin.extended().update_subscription(TOPIC, name, settings, None, None).await?;
+    }
+    Ok(())
 }
 
 /// A queue works without the targets, and then parks what `DLQ` would get.

@@ -7,9 +7,7 @@ use crate::IbmMqGateway;
 
 /// `is_fifo` stands for `MSGDLVSQ(FIFO)`.
 pub(crate) fn queue(is_fifo: bool) -> Declaration {
-    let traits: &[Trait] =
-        if is_fifo { &[Trait::ParksRejected, Trait::IgnoresPriority] } else { &[Trait::ParksRejected] };
-    IbmMqGateway::declaration("queue", traits)
+    IbmMqGateway::declaration("queue", if is_fifo { &[Trait::IgnoresPriority] } else { &[] })
 }
 
 pub(crate) fn feed() -> Declaration {

@@ -10,10 +10,7 @@ pub(crate) fn topic() -> Declaration {
 }
 
 pub(crate) fn subscription() -> Declaration {
-    PubSubGateway::declaration(
-        "subscription",
-        &[Trait::RetriesInTarget, Trait::IgnoresPriority, Trait::ParksRejected],
-    )
+    PubSubGateway::declaration("subscription", &[Trait::RetriesInTarget, Trait::IgnoresPriority])
 }
 
 /// It only keeps a second reference to messages.

@@ -8,7 +8,7 @@ use crate::ServiceBusGateway;
 pub(crate) fn queue() -> Declaration {
     ServiceBusGateway::declaration(
         "queue",
-        &[Trait::IgnoresCase, Trait::IgnoresPriority, Trait::KeepsDeferred, Trait::ParksRejected],
+        &[Trait::IgnoresCase, Trait::IgnoresPriority, Trait::KeepsDeferred],
     )
 }
 
@@ -19,13 +19,13 @@ pub(crate) fn topic() -> Declaration {
 pub(crate) fn subscription() -> Declaration {
     ServiceBusGateway::declaration(
         "subscription",
-        &[Trait::IgnoresCase, Trait::IgnoresPriority, Trait::KeepsDeferred, Trait::ParksRejected],
+        &[Trait::IgnoresCase, Trait::IgnoresPriority, Trait::KeepsDeferred],
     )
 }
 
 pub(crate) fn dead_letter_queue() -> Declaration {
     ServiceBusGateway::declaration(
         "dead-letter queue",
-        &[Trait::IgnoresCase, Trait::IgnoresPriority, Trait::KeepsDeferred, Trait::ParksRejected],
+        &[Trait::IgnoresCase, Trait::IgnoresPriority, Trait::KeepsDeferred],
     )
 }

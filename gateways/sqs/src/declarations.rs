@@ -6,7 +6,7 @@ use phalanx_gateway::Gateway as _;
 use crate::SqsGateway;
 
 pub(crate) fn queue() -> Declaration {
-    SqsGateway::declaration("queue", &[Trait::IgnoresPriority, Trait::ParksRejected])
+    SqsGateway::declaration("queue", &[Trait::IgnoresPriority])
 }
 
 pub(crate) fn topic() -> Declaration {

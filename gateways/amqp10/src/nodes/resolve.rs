@@ -30,6 +30,7 @@ pub(super) async fn resolve(
         Err(error) if error.is_transient() => return Err(error),
         Err(error) => return rabbitmq::require_own_password(scope).and(Err(error)),
     };
+    Box::pin(default_targets::follow(scope, address.name)).await?;
     if let Node::Queue(name) = &node
         && let Some(declared) = Box::pin(rabbitmq::Node::of_own_queue(scope, name)).await?
     {

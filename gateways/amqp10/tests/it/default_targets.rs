@@ -162,6 +162,22 @@ async fn programs_create_the_targets_with_their_own_settings_and_get_what_has_wa
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_target_that_is_stored_under_another_name_gets_what_has_waited() {
+    let fixture = Fixture::start().await;
+    let client = &mut fixture.connect().await;
+    reject(client, "jobs", "bad").await;
+    expire(client, "jobs", "late").await;
+    for (alias, queue, expected) in [("DLQ", "DEAD", "bad"), ("ExpiryQueue", "OLD", "late")] {
+        fixture.native.admin().create_queue(queue, QueueSettings::default()).await.unwrap();
+        fixture.native.records().put("mq.alias", alias, format!("queue:{queue}"), None).await.unwrap();
+        sleep(Duration::from_secs(3)).await;
+        let link = client.attach(receiver(alias)).await.unwrap();
+        client.idle(Duration::from_secs(3)).await;
+        assert_eq!(bodies(&client.drain(link, 9).await), [expected]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn expired_messages_that_nobody_reads_are_limited_and_counted() {
     const BACKLOG: &str = "amqp.dead-letters.expired";
     let fixture = Fixture::start().await;
