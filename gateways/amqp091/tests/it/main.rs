@@ -1,6 +1,7 @@
 //! The gateway with a node in memory, as a client sees it frame by frame.
 #![allow(clippy::unwrap_used)]
 
+mod added_settings;
 mod back_pressure;
 mod browsers;
 mod cancelled;
