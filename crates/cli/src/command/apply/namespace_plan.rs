@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures::stream::{self, StreamExt as _};
-use phalanx_client::Client;
+use phalanx_client::{Client, Trait};
 use phalanx_formats::escape::escape_line;
 use phalanx_formats::format::listed;
 use phalanx_gateway::Protocol;
@@ -58,6 +58,7 @@ impl NamespacePlan {
         let mut existing = current.resources();
         let owned = existing.iter().filter(|one| Ownership::of(one) != Ownership::Native);
         observed.of_gateways = owned.map(Resource::name).collect();
+        observed.of_gateways.extend(existing.iter().flat_map(route_names));
         let mut defined = Vec::new();
         let mut of_objects = BTreeSet::new();
         for protocol in PROTOCOLS.0 {
@@ -322,5 +323,15 @@ async fn current_definitions(
         Err(ObjectError::NotServed(_)) => Ok(Vec::new()),
         Err(_) if !(is_covered && prune) => Ok(Vec::new()),
         Err(error) => Err(Failure::new(format!("the objects of {}: {error}", protocol.system))),
+    }
+}
+
+/// The names of a route that a gateway has made unasked, and of its topic. A file does not know of them, and
+/// pruning them would delete the dead letters of queues that it keeps.
+fn route_names(resource: &Resource) -> Vec<String> {
+    match resource {
+        _ if !resource.declaration().is_some_and(|one| one.traits.has(Trait::AwaitsTarget)) => Vec::new(),
+        Resource::Subscription(topic, _) => vec![resource.name(), topic.clone()],
+        _ => vec![resource.name()],
     }
 }

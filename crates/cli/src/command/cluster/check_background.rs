@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures::stream::{self, StreamExt as _};
 use phalanx_client::{
-    Admin, Error, Extended, QueueCondition, QueueFilter, QueueStatsQuery, Subscription, Trait,
+    Admin, Error, Extended, Overflow, QueueCondition, QueueFilter, QueueStatsQuery, Subscription, Trait,
 };
 use phalanx_gateway::PART_MARK;
 use phalanx_proto::queue_stats::QueueSelector;
@@ -21,6 +21,8 @@ const SEARCH_TIMEOUT: Duration = Duration::from_secs(5);
 pub(super) struct BackgroundReport {
     /// What fails and why, as clauses.
     pub(super) problems: Vec<String>,
+    /// The queues that keep their newest messages for a target that nobody has wanted yet, with that target.
+    pub(super) awaiting: BTreeMap<String, String>,
     /// Why the search has ended early.
     pub(super) gap: Option<String>,
 }
@@ -30,7 +32,7 @@ struct BackgroundSearch<'a> {
     is_chosen: &'a (dyn Fn(&str) -> bool + Sync),
     /// Whether each target of forwarding is missing.
     targets: BTreeMap<String, bool>,
-    problems: Vec<String>,
+    report: BackgroundReport,
 }
 
 pub(super) async fn find_background_problems(
@@ -38,13 +40,17 @@ pub(super) async fn find_background_problems(
     selector: &QueueSelector<'_>,
 ) -> BackgroundReport {
     let is_chosen = |name: &str| selector.selects_name(name);
-    let mut search =
-        BackgroundSearch { admin, is_chosen: &is_chosen, targets: BTreeMap::new(), problems: Vec::new() };
+    let mut search = BackgroundSearch {
+        admin,
+        is_chosen: &is_chosen,
+        targets: BTreeMap::new(),
+        report: BackgroundReport::default(),
+    };
     let gap = match tokio::time::timeout(SEARCH_TIMEOUT, Box::pin(search.check_all())).await {
         Ok(outcome) => outcome.err().map(|error| error.to_string()),
         Err(_) => Some(format!("that takes more than {} s", SEARCH_TIMEOUT.as_secs())),
     };
-    BackgroundReport { problems: search.problems, gap }
+    BackgroundReport { gap, ..search.report }
 }
 
 impl BackgroundSearch<'_> {
@@ -75,7 +81,9 @@ impl BackgroundSearch<'_> {
             for binding in or_empty(bindings)? {
                 let name = format!("{}/{}", binding.topic, binding.name);
                 if binding.state == "target-deleted" && (self.is_chosen)(&name) {
-                    self.problems.push(format!("binding {name}: its target {} was deleted", binding.target));
+                    self.report
+                        .problems
+                        .push(format!("binding {name}: its target {} was deleted", binding.target));
                 }
             }
             for subscription in or_empty(subscriptions)? {
@@ -101,19 +109,25 @@ impl BackgroundSearch<'_> {
             },
         };
         self.targets.insert(target.to_owned(), is_missing);
-        if is_missing && !self.awaits_target(source).await? {
-            self.problems.push(format!("queue {source} forwards to {target}, which does not exist"));
+        if is_missing && !self.may_await(source, target).await? {
+            self.report.problems.push(format!("queue {source} forwards to {target}, which does not exist"));
         }
         Ok(())
     }
 
-    /// Whether the source's target need not exist yet, because no message waits for it.
-    async fn awaits_target(&self, source: &str) -> Result<bool, Error> {
-        match self.admin.extended().queue_info(source).await {
-            Ok(info) => Ok(info.declaration().traits.has(Trait::AwaitsTarget) && info.ready == 0),
-            Err(error) if error.is_queue_missing() || matches!(error, Error::Denied { .. }) => Ok(false),
-            Err(error) => Err(error),
+    /// Whether the source's target need not exist yet: no message waits for it, or none is promised to it.
+    async fn may_await(&mut self, source: &str, target: &str) -> Result<bool, Error> {
+        let info = match self.admin.extended().queue_info(source).await {
+            Ok(info) if info.declaration().traits.has(Trait::AwaitsTarget) => info,
+            Ok(_) | Err(Error::Denied { .. }) => return Ok(false),
+            Err(error) if error.is_queue_missing() => return Ok(false),
+            Err(error) => return Err(error),
+        };
+        let drops_oldest = info.queue.settings.overflow == Overflow::DropOldest;
+        if drops_oldest && info.ready > 0 {
+            self.report.awaiting.insert(source.to_owned(), target.to_owned());
         }
+        Ok(drops_oldest || info.ready == 0)
     }
 
     async fn check_schedules(&mut self) -> Result<(), Error> {
@@ -130,7 +144,7 @@ impl BackgroundSearch<'_> {
                     // The count never decreases, so on its own it would warn permanently.
                     let still_fails = queue.condition == QueueCondition::NearlyFull || one.last.is_none();
                     if one.skipped_total > 0 && still_fails && !one.paused {
-                        self.problems.push(format!(
+                        self.report.problems.push(format!(
                             "schedule {} of {} has skipped firings: {}",
                             one.schedule.name, queue.name, one.skipped_total
                         ));

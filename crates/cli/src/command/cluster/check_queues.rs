@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use phalanx_client::{Client, Error, QueueStatsReader};
+use phalanx_client::{Client, Error, QueueCondition, QueueStatsReader};
 use phalanx_formats::escape::escape_line;
 use phalanx_gateway::PART_MARK;
 use phalanx_gateway::objects::{self, Object, Query, Section, Value};
@@ -54,12 +54,22 @@ pub(super) async fn check_queues(client: &Client, args: &CheckQueuesArgs) -> Res
             page.totals.dead_letters += queue.waiting;
         }
     }
-    keep_troubled(&mut page);
     let lag = total_lag(&groups).filter(|_| page.missing_shards.is_empty());
     let mut objects = [groups.objects, others.objects].concat();
     let request = ListQueueStatsRequest { name: query.name, pattern: query.pattern, ..Default::default() };
     let selector = QueueSelector::new(&request).map_err(|(_, message)| Error::Invalid { message })?;
     objects.retain(|object| selector.selects_name(&object.id.name));
+    let background = if page.missing_shards.is_empty() {
+        find_background_problems(&client.admin(), &selector).await
+    } else {
+        BackgroundReport::default()
+    };
+    for queue in page.queues.iter_mut().filter(|queue| background.awaiting.contains_key(&queue.name)) {
+        if queue.condition == QueueCondition::NoConsumer {
+            queue.condition = QueueCondition::Well;
+        }
+    }
+    keep_troubled(&mut page);
     let mut report = HealthReport::default();
     report.add_queues(client.namespace(), &page);
     report.add_objects(objects);
@@ -71,11 +81,6 @@ pub(super) async fn check_queues(client: &Client, args: &CheckQueuesArgs) -> Res
     let discards = read_discards(client, &selector).await;
     let discarded: u64 = discards.rows.iter().map(|(_, books)| books.discarded).sum();
 
-    let background = if page.missing_shards.is_empty() {
-        find_background_problems(&client.admin(), &selector).await
-    } else {
-        BackgroundReport::default()
-    };
     let in_trouble = (report.problems.len() + background.problems.len()) as u64 + report.omitted;
     let mut metrics = vec![
         ("in_trouble", in_trouble),
@@ -115,6 +120,10 @@ fn add_warnings(finding: &mut Finding, report: &HealthReport, background: Backgr
     warnings.extend(report.gaps.first().map(|gap| format!("not all could be checked: {gap}")));
     for warning in warnings {
         finding.add(CheckLevel::Warning, for_monitors(&warning));
+    }
+    if let Some((source, target)) = background.awaiting.first_key_value() {
+        finding
+            .note(for_monitors(&format!("queue {source} keeps messages for {target}, which does not exist")));
     }
     // A healthy namespace with very many topics must not warn.
     if let Some(gap) = background.gap {

@@ -255,3 +255,22 @@ fn a_policy_that_matches_the_queues_of_others_is_a_note_of_the_check() {
     let checked = shell.run("check queues").ok();
     assert!(checked.contains("lacks its full effect") && checked.contains("such as work"), "{checked}");
 }
+
+#[test]
+fn the_routes_to_missing_targets_are_not_pruned_and_a_limited_one_is_only_a_note() {
+    let dir = tempdir().unwrap();
+    let dev = Dev::start(dir.path(), "--nodes 1");
+    let shell = &dev.shell;
+    let route = "declaration: {gateway: amqp10, kind: route, traits: [awaits_target]}";
+    let routes = format!(
+        "queue: [{{name: late, forward_to: Late, length_max: 9, overflow: drop-oldest, {route}}}]\n\
+         topic: [{{name: dead, subscription: [{{name: s, forward_to: Dead, {route}}}]}}, {{name: other}}]"
+    );
+    shell.run_with_input("apply -f -", &routes).ok();
+    shell.run("send late expired").ok();
+    let pruned = shell.run_with_input("apply -f - --prune --dry-run", "queue: [{name: jobs}]").ok();
+    let deleted: Vec<_> = pruned.lines().filter(|line| line.starts_with('-')).collect();
+    assert_eq!(deleted, ["- topic other"]);
+    let checked = shell.run("check queues").ok();
+    assert!(checked.contains("queue late keeps messages for Late"), "{checked}");
+}
