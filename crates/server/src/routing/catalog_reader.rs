@@ -118,7 +118,7 @@ pub fn check_settings_level(state: &NodeState, settings: &QueueSettings) -> Resu
     check_level(state, |catalog| catalog.check_settings_level(settings))
 }
 
-/// Whether `target` is the dead-letter target that a gateway has added to the queue, as far as this node knows.
+/// Whether this node knows `target` as the dead-letter target that a gateway has added to the queue.
 pub fn has_added_target(state: &NodeState, namespace: &str, queue: &str, target: &str) -> bool {
     state.catalog().group.read(|machine| {
         machine.catalog_state().is_some_and(|catalog| catalog.has_added_target(namespace, queue, target))

@@ -136,7 +136,9 @@ def test_a_running_reader_finds_an_added_partition(phalanx, nodes, command):
 
 def test_a_filter_of_subscribe_sees_packed_records_also_in_an_added_partition(phalanx, nodes):
     def send(partition, values):
-        records = [{"value": one, "partition": partition, "headers": {"is": str(one.islower())}} for one in values]
+        records = [
+            {"value": one, "partition": partition, "headers": {"is": str(one.islower())}} for one in values
+        ]
         produce(nodes.config | {"linger.ms": 100}, "sifted", records)
 
     def subscribe(topic, count):
@@ -146,7 +148,8 @@ def test_a_filter_of_subscribe_sees_packed_records_also_in_an_added_partition(ph
 
     def bodies(reader):
         try:
-            return [json.loads(line)["body"] for line in reader.communicate(timeout=TIMEOUT_S)[0].splitlines()]
+            lines = reader.communicate(timeout=TIMEOUT_S)[0].splitlines()
+            return [json.loads(line)["body"] for line in lines]
         finally:
             reader.kill()
 

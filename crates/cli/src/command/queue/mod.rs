@@ -121,7 +121,7 @@ pub async fn run(command: QueueCommand, common: &CommonArgs) -> Outcome {
         QueueCommand::Update { name, settings, annotations } => {
             let before = admin.extended().queue_info(&name).await?.queue();
             let wanted = settings.applied_to(before.settings());
-            // An update that does not send their list back cannot remove the settings that a gateway has added.
+            // Only an update that sends their list back can remove the settings that a gateway has added.
             let has_added = before.annotations.contains_key(phalanx_levels::added_settings::ANNOTATION);
             let annotations = annotations
                 .applied_to(&before.annotations)

@@ -1,4 +1,4 @@
-//! What declarations and policies add to the queues of other protocols, and how it outlasts their owners' calls.
+//! What declarations and policies add to native queues, and how it outlasts their owners' calls.
 
 use phalanx_client::{Annotations, Extended, QueueSettings};
 
