@@ -290,4 +290,11 @@ features! {
     LinkQueues = 11,
     /// The settings that a gateway has added to a queue outlast the creations and updates that omit them.
     AddedSettings = 11,
+    /// SQS: all gateways derive the id of a request from its content too.
+    WholeRequestIds = 11,
+    /// A queue that is declared while its last consumers are away outlasts them, and so does an exchange of
+    /// RabbitMQ its last bindings. The conditions of a deletion are checked in the queue's log.
+    Redeclarations = 11,
+    /// A queue can expire after less than a second.
+    ShortExpiry = 11,
 }
