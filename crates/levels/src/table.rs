@@ -290,6 +290,8 @@ features! {
     LinkQueues = 11,
     /// The settings that a gateway has added to a queue outlast the creations and updates that omit them.
     AddedSettings = 11,
+    /// Delays and expiries take effect in the backlog of a subscription without waiting for a consumer.
+    BacklogStates = 11,
     /// SQS: all gateways derive the id of a request from its content too.
     WholeRequestIds = 11,
     /// A queue that is declared while its last consumers are away outlasts them, and so does an exchange of

@@ -168,6 +168,9 @@ const _: () = assert!(phalanx_filter::FIELD_BYTES_MAX <= GROUP_KEY_BYTES_MAX);
 /// Maximum number of messages that one command takes from the topic into a subscription; the rest is due in
 /// the next entry.
 pub const PULLS_PER_COMMAND_MAX: usize = 4_096;
+/// Maximum number of messages that all subscriptions of a topic together pull only for their timers. Each
+/// subscription has an equal share.
+pub const PULLED_AHEAD_MAX: u64 = 4_194_304;
 /// Maximum number of changes of one queue's settings that have not reached all its messages yet.
 pub const REVISIONS_MAX: usize = 16;
 /// Maximum number of earlier times to live that a subscription remembers for its backlog.

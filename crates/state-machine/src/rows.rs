@@ -428,6 +428,10 @@ pub struct QueueRow {
     /// negative one, it is `Sequence::MAX`.
     #[prost(uint64, tag = "31")]
     pub priority_end: Sequence,
+    /// Topics only: the sequence after the last message that was delayed, or expired before an earlier one;
+    /// 0 = none. Written from feature level 11 on.
+    #[prost(uint64, tag = "340")]
+    pub timed_end: Sequence,
     /// Messages that were dropped to make room, ever.
     #[prost(uint64, tag = "32")]
     pub dropped_total: u64,

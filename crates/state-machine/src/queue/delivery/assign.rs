@@ -27,6 +27,7 @@ impl Queue {
     pub(crate) fn assign(&mut self, context: &mut ApplyContext<'_>) {
         self.assign_seen(context, 0);
         if self.has_waiting() {
+            self.pull_ahead(context);
             self.pull_for_timer(context);
         }
     }

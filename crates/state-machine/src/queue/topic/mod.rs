@@ -28,6 +28,7 @@ mod late_compaction;
 pub mod latest_only;
 pub mod log_view;
 mod matches;
+mod pull_ahead;
 mod record_log;
 mod record_producers;
 mod rejoin;
@@ -85,6 +86,8 @@ pub(crate) struct Topic {
     /// The sequence after the last message that had a priority; 0 = none. After a negative one, it is
     /// `Sequence::MAX`.
     priority_end: Sequence,
+    /// The sequence after the last [timed](pull_ahead) message; 0 = none.
+    timed_end: Sequence,
     /// Which subscriptions get the messages of the last publish.
     routes: Routes,
 }
@@ -159,6 +162,7 @@ impl Topic {
             compact: compact.then(LatestByKey::default),
             log: None,
             priority_end: 0,
+            timed_end: 0,
             routes: Routes::default(),
         }
     }

@@ -6,6 +6,7 @@
 mod copies;
 mod model;
 mod rules;
+mod states;
 mod timed;
 
 use std::collections::{BTreeMap, BTreeSet};
