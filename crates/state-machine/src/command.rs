@@ -34,8 +34,8 @@ pub use catalog::{
     UpdateQueue,
 };
 pub use consumers::{
-    Attach, ConsumerProgress, Credit, Detach, LateAck, Receive, SetCredit, SetWindow, Settle, SettleAction,
-    SettleItem, TokenRange,
+    Attach, ConsumerProgress, Credit, Detach, DetachWait, LateAck, Receive, SetCredit, SetWindow, Settle,
+    SettleAction, SettleItem, TokenRange,
 };
 pub use declaration::Declaration;
 pub use forget::Forget;

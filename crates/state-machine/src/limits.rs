@@ -54,6 +54,10 @@ pub const RESUME_MAX_MS: u64 = 600_000;
 pub const RECEIPT_WAIT_MS: u64 = 5_000;
 /// The least grace that a new leader leaves to a detached consumer with `resume_min_ms`, ms.
 pub const NEW_TERM_GRACE_MS: u64 = 4_000;
+/// How long a consumer counts as present after the cluster has ended its stream, ms.
+pub const PRESENCE_WAIT_MS: u64 = 4_000;
+/// How long a consumer that is back may take to make room for more of the messages that waited for it, ms.
+pub const CATCH_UP_MS: u64 = 250;
 /// Maximum number of groups that stay with one stream between their messages. Beyond them it lets go of the
 /// oldest.
 pub const OWNED_GROUPS_MAX: usize = 2_048;

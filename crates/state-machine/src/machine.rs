@@ -388,6 +388,7 @@ impl Machine {
     fn detach_all(&mut self, uid: QueueUid, effects: &mut Effects) {
         journal::record(&mut self.journal, uid, || JournalChange::DetachAll(uid));
         self.with_queue(uid, effects, |queue, context| {
+            queue.await_attached(context);
             queue.detach_all(context);
             Reply::Done
         });

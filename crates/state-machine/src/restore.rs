@@ -104,6 +104,7 @@ fn translate_consumer(mut row: ConsumerRow) -> ConsumerRow {
         group_window: 0,
         resume_min_ms: 0,
         confirmed_through: None,
+        wait: None,
         returns_last: false,
         owned_groups: Vec::new(),
         results_expiring_below: 0,

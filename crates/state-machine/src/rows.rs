@@ -30,7 +30,7 @@ mod messages;
 mod revisions;
 mod times;
 
-pub use consumers::{ConsumerRow, CreditRow, HoldRow};
+pub use consumers::{ConsumerRow, CreditRow, HoldRow, WaitRow};
 pub use idempotency::{
     DuplicateRow, IdWindowItem, IdWindowRow, IdWindowValue, ProducerRow, SendResultRow, SendResultsRow,
     SettleResultsRow,

@@ -49,7 +49,7 @@ impl CommandKind {
             Self::Transaction(all) => all.as_of(level).map(Self::Transaction),
             Self::Append(append) => append_as_of(append, level).map(Self::Append),
             Self::Detach(detach) => {
-                without_newer!(detach, level, { Restarts: process_gone; }).map(Self::Detach)
+                without_newer!(detach, level, { Restarts: process_gone; Presence: wait; }).map(Self::Detach)
             }
             Self::SetWindow(window) => {
                 without_newer!(window, level, { RetiredConsumers: retire; }).map(Self::SetWindow)

@@ -20,6 +20,7 @@ mod logs;
 mod machines;
 mod options;
 mod parts;
+mod presence;
 mod priorities;
 mod promotion;
 mod room;
@@ -109,6 +110,7 @@ fn golden_files_are_all_checked_by_some_test() {
     known.extend(copies::NAMES.map(str::to_owned));
     known.extend(ends::NAMES.map(str::to_owned));
     known.extend(forgetting::NAMES.map(str::to_owned));
+    known.extend(presence::NAMES.map(str::to_owned));
     known.extend(declarations::NAMES.map(str::to_owned));
     known.extend(forwarding::NAMES.map(str::to_owned));
     known.extend(parts::NAMES.map(str::to_owned));

@@ -368,7 +368,7 @@ fn any_but_restores(rng: &mut Rng) -> CommandKind {
             consumer: who(rng),
             incarnation: number(rng),
             clean: rng.chance(50),
-            process_gone: false,
+            ..Detach::default()
         }),
         9 => CommandKind::SetWindow(SetWindow {
             uid: uid(rng),

@@ -159,15 +159,17 @@ impl FeedTask {
         state.wake_gateway();
     }
 
-    /// Discards the buffer after an interruption. A client with a prefetch count would notice a release, so
-    /// its messages are fetched again under their existing leases.
+    /// Discards the buffer after an interruption. Its messages are fetched again under their existing leases,
+    /// because a released message counts as redelivered, and may expire or be evicted.
     fn drop_buffer(&mut self, state: &mut State) {
         let (Some((_, first)), Some((_, last))) = (state.buffer.front(), state.buffer.back()) else { return };
-        if matches!(state.limit, Limit::Prefetch(_)) && self.stream.rewind(first.token(), last.token()) {
-            state.buffer.clear();
-        } else {
-            state.release_buffer();
+        if !self.stream.rewind(first.token(), last.token()) {
+            return state.release_buffer();
         }
+        if let Limit::Credit(demand) = &mut state.limit {
+            demand.note_rewound(&mut self.stream, state.buffer.len());
+        }
+        state.buffer.clear();
     }
 
     fn tick(&mut self, state: &mut State) {

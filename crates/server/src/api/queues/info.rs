@@ -9,7 +9,9 @@ use tonic::{Response, Status};
 
 use super::{consumers, peek};
 use crate::api::admin_call::{AdminCall, ExpectedQueue};
+use crate::api::retry::time_left;
 use crate::convert;
+use crate::leader_tasks::absent_consumers;
 
 pub(super) async fn get(
     call: &AdminCall<'_, v1::GetQueueRequest>,
@@ -35,6 +37,7 @@ pub(super) async fn get(
 
 async fn get_one(call: &AdminCall<'_, v1::GetQueueRequest>) -> Result<Response<v1::QueueInfo>, Status> {
     call.read_queue(&call.request.name, ExpectedQueue::Any, async |replica, entry| {
+        absent_consumers::let_return(&replica, entry.uid, time_left(call.deadline)).await;
         let info = replica.group.read(|machine| machine.queue_info(entry.uid));
         let info = info.ok_or_else(peek::queue_gone)?;
         let mut info = convert::queue_info_to_proto(&entry, info, replica.clock.now_ms(), call.state.node());

@@ -104,6 +104,7 @@ impl Queue {
             || self.messages.outbox().len() > 0
             || (self.settings().targets_by_name && !self.settings().forward_to.is_empty())
             || self.has_attached()
+            || self.consumers.has_waits()
             || self.consumers.has_holds();
         let is_used = is_used || self.settings().expires_counts_sends && self.is_used_by_senders();
         (!is_used).then(|| self.idle_expiry.used_ms.saturating_add(self.settings().expires_ms))

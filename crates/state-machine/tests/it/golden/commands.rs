@@ -410,7 +410,7 @@ fn shard_samples() -> Vec<CommandKind> {
             consumer: id(4),
             incarnation: 2,
             clean: true,
-            process_gone: false,
+            ..Detach::default()
         }),
         window_sample(),
         CommandKind::Settle(Settle {

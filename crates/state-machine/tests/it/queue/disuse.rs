@@ -25,7 +25,7 @@ fn detach(name: &str, incarnation: u64) -> CommandKind {
         consumer: id(name),
         incarnation,
         clean: true,
-        process_gone: false,
+        ..Detach::default()
     })
 }
 
@@ -131,7 +131,7 @@ fn an_exclusive_queue_has_one_consumer_at_a_time() {
         consumer: id("ann"),
         incarnation: 2,
         clean: false,
-        process_gone: false,
+        ..Detach::default()
     }));
     assert_eq!(queue.at(102).apply(attach("bob", 1)), Reply::Rejected(Rejection::Exclusive));
     assert!(matches!(queue.at(103).apply(attach("bob", 1)), Reply::Attached { .. }));
