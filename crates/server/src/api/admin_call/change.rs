@@ -109,18 +109,18 @@ async fn update_known(
         let completed = replica.group.read(|machine| {
             let catalog = machine.catalog_state()?;
             let row = catalog.lookup(&update.namespace, &update.name)?;
-            let (settings, cleared) =
-                catalog.complete_update(row, update, entries.as_ref(), known_levels(known));
-            let completed = UpdateQueue {
-                settings,
+            let completion = catalog.complete_update(row, update, entries.as_ref(), known_levels(known));
+            let pinned = UpdateQueue {
                 if_version: if update.if_version == 0 { row.version } else { update.if_version },
                 uid: if update.uid == 0 { row.uid } else { update.uid },
                 ..update.clone()
             };
-            Some((completed, cleared))
+            Some((pinned, completion))
         });
-        let (completed, cleared) =
+        let (pinned, completion) =
             completed.ok_or_else(|| status::queue_not_found(&update.namespace, &update.name))?;
+        let (settings, cleared) = completion.map_err(|why| status::invalid("settings", why))?;
+        let completed = UpdateQueue { settings, ..pinned };
         warn_of_cleared(&update.namespace, &update.name, false, &cleared);
         match change(replica, deadline, convert::update_command(completed, annotations.cloned())).await {
             Err(error) if update.if_version == 0 && status::has_reason(&error, Reason::VersionMismatch) => {}
