@@ -1895,28 +1895,36 @@ class StandbyNode(_message.Message):
     def __init__(self, node: _Optional[int] = ..., peer_address: _Optional[str] = ..., lag_ms: _Optional[int] = ...) -> None: ...
 
 class PromoteRequest(_message.Message):
-    __slots__ = ("dry_run", "force")
+    __slots__ = ("dry_run", "force", "stop_first_region", "rehearsal")
     DRY_RUN_FIELD_NUMBER: _ClassVar[int]
     FORCE_FIELD_NUMBER: _ClassVar[int]
+    STOP_FIRST_REGION_FIELD_NUMBER: _ClassVar[int]
+    REHEARSAL_FIELD_NUMBER: _ClassVar[int]
     dry_run: bool
     force: bool
-    def __init__(self, dry_run: bool = ..., force: bool = ...) -> None: ...
+    stop_first_region: bool
+    rehearsal: bool
+    def __init__(self, dry_run: bool = ..., force: bool = ..., stop_first_region: bool = ..., rehearsal: bool = ...) -> None: ...
 
 class PromoteResponse(_message.Message):
-    __slots__ = ("waits_for", "cluster_id", "former_cluster_id", "groups", "absent_nodes", "objections")
+    __slots__ = ("waits_for", "cluster_id", "former_cluster_id", "groups", "absent_nodes", "objections", "is_rehearsal", "needs_consent")
     WAITS_FOR_FIELD_NUMBER: _ClassVar[int]
     CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
     FORMER_CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
     GROUPS_FIELD_NUMBER: _ClassVar[int]
     ABSENT_NODES_FIELD_NUMBER: _ClassVar[int]
     OBJECTIONS_FIELD_NUMBER: _ClassVar[int]
+    IS_REHEARSAL_FIELD_NUMBER: _ClassVar[int]
+    NEEDS_CONSENT_FIELD_NUMBER: _ClassVar[int]
     waits_for: str
     cluster_id: bytes
     former_cluster_id: bytes
     groups: _containers.RepeatedCompositeFieldContainer[PromotedGroup]
     absent_nodes: _containers.RepeatedScalarFieldContainer[int]
     objections: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, waits_for: _Optional[str] = ..., cluster_id: _Optional[bytes] = ..., former_cluster_id: _Optional[bytes] = ..., groups: _Optional[_Iterable[_Union[PromotedGroup, _Mapping]]] = ..., absent_nodes: _Optional[_Iterable[int]] = ..., objections: _Optional[_Iterable[str]] = ...) -> None: ...
+    is_rehearsal: bool
+    needs_consent: bool
+    def __init__(self, waits_for: _Optional[str] = ..., cluster_id: _Optional[bytes] = ..., former_cluster_id: _Optional[bytes] = ..., groups: _Optional[_Iterable[_Union[PromotedGroup, _Mapping]]] = ..., absent_nodes: _Optional[_Iterable[int]] = ..., objections: _Optional[_Iterable[str]] = ..., is_rehearsal: bool = ..., needs_consent: bool = ...) -> None: ...
 
 class PromotedGroup(_message.Message):
     __slots__ = ("group", "complete_until_ms", "dropped_queues", "dropped_count", "emptied_queues", "emptied_count")

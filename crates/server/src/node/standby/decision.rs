@@ -91,9 +91,6 @@ fn replication_factor<'a>(shards: impl Iterator<Item = &'a GroupRow>, wanted: us
 /// The reasons against a promotion that `--force` overrides.
 fn objections(state: &StandbyState, statuses: &PeerStatuses) -> Vec<String> {
     let mut objections = Vec::new();
-    if statuses.values().any(|node| node.sees_first_region) {
-        objections.push("the first region serves, and would be stopped for good".to_owned());
-    }
     objections
         .extend(absent_nodes(state, statuses).iter().map(|node| format!("standby {node} does not answer")));
     let most_advanced = most_advanced(statuses);
@@ -231,8 +228,14 @@ pub(super) async fn make(state: &StandbyState, statuses: &PeerStatuses) -> Resul
     }
     let mut lineage = RestoredLineage::new(&report.cluster_id, &report.former_cluster_id, 0);
     lineage.sequence_ends.extend(losses.into_values().flat_map(|shard| shard.sequence_ends));
-    // The predecessor goes first, because records are added only while the catalog has room for them.
-    changes.records = vec![predecessor(state).ok_or(NO_CATALOG)?.to_record(changes.cluster.cluster)];
+    report.is_rehearsal = statuses.values().filter_map(|node| node.order).any(|order| order.is_rehearsal);
+    if report.is_rehearsal {
+        // The first region, whatever its version, stops if it finds its id in this report.
+        report.former_cluster_id.clear();
+    } else {
+        // The predecessor goes first, because records are added only while the catalog has room for them.
+        changes.records = vec![predecessor(state).ok_or(NO_CATALOG)?.to_record(changes.cluster.cluster)];
+    }
     changes
         .records
         .extend(state.read_catalog(|catalog| lineage.records(catalog.queues())).ok_or(NO_CATALOG)?);
