@@ -290,6 +290,8 @@ features! {
     LinkQueues = 11,
     /// The settings that a gateway has added to a queue outlast the creations and updates that omit them.
     AddedSettings = 11,
+    /// A restore and a promotion skip the sequences, offsets, tokens and uids of the history that they lose.
+    HistoryGaps = 11,
     /// A queue waits for the consumers whose streams the cluster has ended, and they count as present.
     Presence = 11,
     /// Delays and expiries take effect in the backlog of a subscription without waiting for a consumer.

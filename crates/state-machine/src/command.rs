@@ -463,6 +463,10 @@ pub struct PutQueue {
     /// For a new queue: its [`Declaration::trait_bits`]. Absent = it has no declaration, and is recognised.
     #[prost(uint32, optional, tag = "300")]
     pub declared_traits: Option<u32>,
+    /// For a new queue or topic: the span of the [gap](crate::history_gap) that it begins by skipping, ms.
+    /// From feature level 11.
+    #[prost(uint64, tag = "310")]
+    pub gap_ms: u64,
 }
 
 /// See [`CommandKind::DropQueue`]. A retry succeeds without effect.

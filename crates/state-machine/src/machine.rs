@@ -37,6 +37,7 @@ mod draining;
 mod enqueue_due;
 mod forget;
 mod graces;
+mod history_gap;
 mod interface;
 mod invariants;
 mod journal;

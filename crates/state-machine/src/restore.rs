@@ -146,6 +146,12 @@ impl Translator {
         self.current_uids = (0, 0);
     }
 
+    /// The time since the last entry of the shard whose rows have just come, ms.
+    #[must_use]
+    pub fn shard_age_ms(&self) -> u64 {
+        self.shift_ms
+    }
+
     fn set_wall_offset(&mut self, wall_offset_ms: i64) {
         self.wall_offset_ms = wall_offset_ms;
         let written_ms = self.machine_time_ms.saturating_add_signed(wall_offset_ms);
@@ -328,6 +334,7 @@ impl Translator {
             self.check_standalone_level(&row.name)?;
         }
         let level = match row.record_log {
+            _ if !row.gaps.is_empty() => Feature::HistoryGaps.level(),
             None => 0,
             Some(log) if log.level != 0 => log.level,
             Some(log) if log.gap_end != 0 => Feature::Standby.level(),

@@ -35,7 +35,9 @@ pub use idempotency::{
     DuplicateRow, IdWindowItem, IdWindowRow, IdWindowValue, ProducerRow, SendResultRow, SendResultsRow,
     SettleResultsRow,
 };
-pub use logs::{AppendedBatchRow, CopyRow, LogTransactionRow, RecordLogRow, RecordProducerRow, RecordSpan};
+pub use logs::{
+    AppendedBatchRow, CopyRow, GapRow, LogTransactionRow, RecordLogRow, RecordProducerRow, RecordSpan,
+};
 pub use messages::{
     LeaseItem, LeaseRow, LostBody, MessageStateRow, OutboxRow, PageMessage, PageRow, PageStateRow,
     PastDelivery, ScheduleMark, YieldRow,
@@ -116,6 +118,9 @@ pub struct RestoreRow {
     /// Whether its queues change.
     #[prost(enumeration = "CopyState", tag = "7")]
     pub copy_state: i32,
+    /// See [`Restore::gap_ms`](crate::command::Restore::gap_ms).
+    #[prost(uint64, tag = "310")]
+    pub gap_ms: u64,
 }
 
 /// How staged queues relate to their source.
@@ -473,6 +478,9 @@ pub struct QueueRow {
     /// See [`PutQueue::declared_traits`](crate::command::PutQueue::declared_traits).
     #[prost(uint32, optional, tag = "300")]
     pub declared_traits: Option<u32>,
+    /// Topics only: what it has skipped, oldest first.
+    #[prost(message, repeated, tag = "310")]
+    pub gaps: Vec<GapRow>,
 }
 
 /// The last round that a fair queue has reached in one priority. Stored.

@@ -33,6 +33,7 @@ use crate::wall_clock::{ApplyTime, WallClock};
 mod books;
 mod draining;
 mod forwarding;
+mod history_gap;
 mod part;
 mod producers;
 mod promotion;

@@ -75,7 +75,9 @@ impl Queue {
             offered: self.offered(topic),
             subscription_count: 0, // the machine counts them: this one does not know which are bindings
             kept_from: self.kept_from(),
-            unseen_count: self.replaying().map_or(0, |(_, replaying)| replaying.end - replaying.at),
+            unseen_count: self
+                .replaying()
+                .map_or(0, |(_, range)| topic.unwrap_or(self).published_count(range.at..range.end)),
             marks: self.marks(),
             next_sequence: self.messages.next_sequence(),
             next_token: self.messages.leases().next_token(),

@@ -22,6 +22,7 @@ mod books;
 pub mod compact;
 pub mod copies;
 mod failed_filters;
+mod gaps;
 mod hold_counts;
 mod key_retention;
 mod late_compaction;
@@ -55,6 +56,7 @@ use crate::wall_clock::ApplyTime;
 use attributes::Attributes;
 use compact::LatestByKey;
 use copies::{Copies, PlannedCopies};
+use gaps::Gaps;
 use hold_counts::HoldCounts;
 use record_log::RecordLog;
 use retain::RetainedTail;
@@ -77,8 +79,9 @@ pub(crate) struct Topic {
     /// Messages below this sequence were checked by a trim: each is kept only as long as a subscription needs
     /// it.
     trimmed_to: Sequence,
-    /// The sequence from which the log has no gaps. It never decreases.
+    /// The sequence from which the log lacks no published message. It never decreases.
     kept_from: Sequence,
+    gaps: Gaps,
     retained: RetainedTail,
     compact: Option<LatestByKey>,
     /// The state for offsets; `None` until the topic gets an `Append` or is trimmed.
@@ -158,6 +161,7 @@ impl Topic {
             pins: BTreeSet::new(),
             trimmed_to: 1,
             kept_from: 1,
+            gaps: Gaps::default(),
             retained: RetainedTail::starting_at(1),
             compact: compact.then(LatestByKey::default),
             log: None,

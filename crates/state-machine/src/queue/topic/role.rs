@@ -2,6 +2,7 @@
 
 use super::Topic;
 use super::backlog_ttl::BacklogTtl;
+use super::gaps::Gaps;
 use super::matches::Matches;
 use super::record_log::RecordLog;
 use super::retain::RetainedTail;
@@ -63,6 +64,7 @@ impl Role {
                 let positions = digest::words(32, &[topic.trimmed_to, topic.kept_from, topic.retained.from]);
                 positions
                     ^ topic.copies.hash_sum
+                    ^ topic.gaps.hash()
                     ^ words_if_used(43, &[topic.priority_end])
                     ^ words_if_used(340, &[topic.timed_end])
                     ^ topic.log.as_ref().map_or(0, |log| log.hash())
@@ -78,6 +80,7 @@ impl Role {
             Self::Topic(topic) => {
                 row.trimmed_to = topic.trimmed_to;
                 row.kept_from = topic.kept_from;
+                row.gaps.clone_from(&topic.gaps.0);
                 row.retained_from = topic.retained.from;
                 row.priority_end = topic.priority_end;
                 row.timed_end = topic.timed_end;
@@ -174,6 +177,7 @@ impl Topic {
         ensure(compacted_from <= compacted_from_max, "compaction begins where it cannot")?;
         self.trimmed_to = row.trimmed_to;
         self.kept_from = kept;
+        self.gaps = Gaps::of_rows(&row.gaps, row.next_sequence)?;
         self.priority_end = row.priority_end;
         self.timed_end = row.timed_end;
         self.retained = RetainedTail::starting_at(retained);

@@ -262,6 +262,7 @@ fn restore_samples() -> Vec<CommandKind> {
             next: RestoreNext::Complete.into(),
             dropped: vec![105, 106],
             by_wall_clock: false,
+            gap_ms: 0,
         }),
         CommandKind::BeginRestore(BeginRestore { uid_count: 1_001 }),
         CommandKind::NameRestored(NameRestored {

@@ -110,6 +110,7 @@ fn golden_row_of_a_restore() {
             phase: 1,
             incomplete_uid: 105,
             copy_state: 0,
+            gap_ms: 0,
         },
     );
 }

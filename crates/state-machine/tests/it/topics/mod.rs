@@ -95,6 +95,7 @@ fn put(uid: u64, version: u64, source: Option<(&str, &str)>) -> CommandKind {
         source,
         start,
         declared_traits: None,
+        gap_ms: 0,
     })
 }
 
