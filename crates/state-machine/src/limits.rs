@@ -192,9 +192,9 @@ pub const RETAIN_MAX_MS: u64 = 3_653 * DAY_MS;
 pub const RETAINED_FULL_MESSAGES: u64 = LENGTH_MAX / 100 * 99;
 /// Retained payload bytes from which a topic whose `retain_bytes` is [`BYTES_MAX`] rejects more messages.
 pub const RETAINED_FULL_BYTES: u64 = BYTES_MAX / 64 * 63;
-/// Shortest disuse after which a queue may expire, ms: receives that find nothing are noted every quarter of
-/// it.
-pub const EXPIRES_MIN_MS: u64 = 1_000;
+/// Shortest disuse after which a queue may expire below
+/// [`Feature::ShortExpiry`](phalanx_levels::Feature::ShortExpiry), ms.
+pub const OLDER_EXPIRES_MIN_MS: u64 = 1_000;
 /// Longest disuse after which a queue may expire, ms.
 pub const EXPIRES_MAX_MS: u64 = 365 * DAY_MS;
 /// Messages leave the retention of a topic in steps of this, ms, so that they cause few ticks.

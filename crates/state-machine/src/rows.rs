@@ -475,6 +475,9 @@ pub struct QueueRow {
     /// How often it has forgotten sources: see [`Transfer::inbox_epoch`](crate::command::Transfer).
     #[prost(uint64, tag = "291")]
     pub inbox_epoch: u64,
+    /// With `auto_delete`: it stays until it has had another consumer. From feature level 11.
+    #[prost(bool, tag = "320")]
+    pub is_redeclared: bool,
     /// See [`PutQueue::declared_traits`](crate::command::PutQueue::declared_traits).
     #[prost(uint32, optional, tag = "300")]
     pub declared_traits: Option<u32>,

@@ -33,6 +33,7 @@ impl CommandKind {
             Self::Append(_) | Self::TrimTopic(_) => Feature::Offsets.is_in(level),
             Self::CatchUp(_) => Feature::LiveMoves.is_in(level),
             Self::ForgetSources(_) => Feature::FinishedTransfers.is_in(level),
+            Self::Redeclare(_) | Self::EndIf(_) => Feature::Redeclarations.is_in(level),
             Self::Forget(_) => Feature::Forgetting.is_in(level),
             _ => Feature::Holds.is_in(level) || !self.needs_holds(),
         }

@@ -14,6 +14,7 @@ mod forgetting;
 mod forwarding;
 mod group_modes;
 mod holds;
+mod lifetime;
 mod limits;
 mod live_moves;
 mod logs;
@@ -110,6 +111,7 @@ fn golden_files_are_all_checked_by_some_test() {
     known.extend(copies::NAMES.map(str::to_owned));
     known.extend(ends::NAMES.map(str::to_owned));
     known.extend(forgetting::NAMES.map(str::to_owned));
+    known.extend(lifetime::NAMES.map(str::to_owned));
     known.extend(presence::NAMES.map(str::to_owned));
     known.extend(declarations::NAMES.map(str::to_owned));
     known.extend(forwarding::NAMES.map(str::to_owned));

@@ -53,6 +53,8 @@ impl Queue {
         if options.retired {
             self.leave_groups(number);
             self.expire_if_abandoned(context.now_ms);
+        } else {
+            self.idle_expiry.note_consumer();
         }
         self.set_modes(number, attach.group_mode(), attach.returns_last, context.level);
         if group_window_before != Some(options.group_window) {

@@ -117,6 +117,7 @@ fn name(kind: &CommandKind) -> &'static str {
         | CommandKind::PullWaiting(_) => unreachable!("see `holds`"),
         CommandKind::EnqueueDue(_) => unreachable!("see `copies`"),
         CommandKind::Forget(_) => unreachable!("see `forgetting`"),
+        CommandKind::Redeclare(_) | CommandKind::EndIf(_) => unreachable!("see `lifetime`"),
         CommandKind::Mark(_) => "mark",
         CommandKind::Replay(_) => "replay",
         CommandKind::Transfer(transfer) if transfer.messages.iter().any(|one| one.times != 0) => {
