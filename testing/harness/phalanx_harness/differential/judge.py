@@ -61,6 +61,9 @@ class Judge:
             if missing := [known.case for known in self.known if known.case not in cases]:
                 raise ValueError(f"the table of differences in {self.page} has no row for {missing}")
 
+    def program(self, seed: int) -> list[Step]:
+        return list(self.generate(Random(seed)))
+
     def verdict(self, program: list[Step], run: Run) -> Verdict:
         verdict = Verdict()
         try:
