@@ -58,6 +58,9 @@ pub const NEW_TERM_GRACE_MS: u64 = 4_000;
 pub const PRESENCE_WAIT_MS: u64 = 4_000;
 /// How long a consumer that is back may take to make room for more of the messages that waited for it, ms.
 pub const CATCH_UP_MS: u64 = 250;
+/// How long after the return of a consumer the sends that have waited with it are still expected, ms. It
+/// covers the longest delay of a client between two retries, and the first settle.
+pub const LATE_SENDS_MS: u64 = 750;
 /// Maximum number of groups that stay with one stream between their messages. Beyond them it lets go of the
 /// oldest.
 pub const OWNED_GROUPS_MAX: usize = 2_048;

@@ -9,7 +9,8 @@
 //!   no unreserved message, and its free window counts as room for sends.
 //!
 //! A consumer is *back* when it has a stream and has named its credit. If it then cannot take all that is
-//! overdue or beyond a limit, the wait goes on while it keeps settling.
+//! overdue or beyond a limit, the wait goes on while it keeps settling. The sends that have waited
+//! may also arrive after it, in one burst. So a queue that would drop them waits a little longer.
 //!
 //! Invariants: messages are assigned once more before a wait ends. No wait lasts for more than
 //! [`PRESENCE_WAIT_MS`] after the queue could be reached again.
@@ -17,9 +18,9 @@
 use phalanx_levels::Feature;
 
 use crate::ids::{Id128, TimestampMs};
-use crate::limits::{CATCH_UP_MS, PRESENCE_WAIT_MS};
+use crate::limits::{CATCH_UP_MS, LATE_SENDS_MS, PRESENCE_WAIT_MS};
 use crate::queue::commands::restarts::NodeProcess;
-use crate::queue::store::consumers::{Consumer, ConsumerPhase};
+use crate::queue::store::consumers::ConsumerPhase;
 use crate::queue::{ApplyContext, Queue};
 use crate::rows::WaitRow;
 
@@ -61,12 +62,16 @@ impl Queue {
         self.consumers.set_wait(number, Some(WaitRow { is_back: true, ..wait }));
         self.assign(context);
         let now_ms = context.now_ms;
-        let until_ms = now_ms.saturating_add(CATCH_UP_MS).min(wait.since_ms.saturating_add(PRESENCE_WAIT_MS));
-        let is_full = |consumer: &Consumer| consumer.is_consuming() && !consumer.fits(0);
-        let is_behind = until_ms > now_ms
-            && self.consumers.get(number).is_some_and(is_full)
-            && self.has_spared_messages(now_ms);
-        self.consumers.set_wait(number, is_behind.then_some(WaitRow { until_ms, is_back: true, ..wait }));
+        let consumer = self.consumers.get(number).filter(|consumer| consumer.is_consuming());
+        let wanted_ms = match consumer.map(|consumer| consumer.fits(0)) {
+            Some(false) if self.has_spared_messages(now_ms) => now_ms.saturating_add(CATCH_UP_MS),
+            Some(true) if !wait.is_back && self.drops_bursts() => now_ms.saturating_add(LATE_SENDS_MS),
+            _ => now_ms,
+        };
+        let promised_ms = if wait.is_back && consumer.is_some() { wait.until_ms } else { now_ms };
+        let until_ms = wanted_ms.max(promised_ms).min(wait.since_ms.saturating_add(PRESENCE_WAIT_MS));
+        let rest = (until_ms > now_ms).then_some(WaitRow { until_ms, is_back: true, ..wait });
+        self.consumers.set_wait(number, rest);
         self.refresh_consumers();
     }
 
@@ -120,6 +125,16 @@ impl Queue {
     #[inline]
     pub(in crate::queue) fn room_of_absent(&self) -> u64 {
         self.consumers.absent_room(if self.settings().single_active { 1 } else { ROOM_CONSUMERS_MAX })
+    }
+
+    /// Whether the settings may drop the part of a burst that the windows of the consumers cannot take.
+    fn drops_bursts(&self) -> bool {
+        let settings = self.settings();
+        let has_limit = settings.length_max > 0
+            || settings.bytes_max > 0
+            || settings.ready_limit().is_some()
+            || settings.ready_bytes_limit().is_some();
+        (1..=PRESENCE_WAIT_MS).contains(&settings.ttl_ms) || (has_limit && self.evicts_oldest())
     }
 
     /// Whether messages would expire or be evicted if the queue waited for nobody.

@@ -6,7 +6,7 @@ use phalanx_state_machine::command::{
     SetCredit,
 };
 use phalanx_state_machine::ids::Id128;
-use phalanx_state_machine::limits::{CATCH_UP_MS, PRESENCE_WAIT_MS};
+use phalanx_state_machine::limits::{CATCH_UP_MS, LATE_SENDS_MS, PRESENCE_WAIT_MS};
 use phalanx_state_machine::machine::NodeProcess;
 use phalanx_state_machine::reply::Reply;
 
@@ -110,6 +110,21 @@ fn a_small_window_gets_what_has_waited_for_as_long_as_it_keeps_settling() {
     queue.at(99 + 2 * CATCH_UP_MS).ack("ann", &second);
     queue.delivered("ann").expect_empty();
     assert_eq!(queue.info().expired_total, 1);
+}
+
+#[test]
+fn a_burst_that_arrives_just_after_the_consumer_is_kept_too_but_not_a_later_one() {
+    for settings in lossy_settings() {
+        for (delay_ms, is_kept) in [(LATE_SENDS_MS - 100, true), (LATE_SENDS_MS, false)] {
+            let mut queue = Scenario::with(settings.clone());
+            queue.at(0).attach("ann", 1, 1);
+            queue.at(10).term(2);
+            queue.at(20).attach("ann", 2, 1).expect_empty();
+            queue.at(20 + delay_ms).send(&["a", "b", "c"]);
+            queue.at(70 + delay_ms).tick();
+            assert_eq!(queue.info().ready_count == 2, is_kept, "{delay_ms} ms, {settings:?}");
+        }
+    }
 }
 
 #[test]
