@@ -17,6 +17,9 @@ use super::{Resource, ResourceFile, ResourceKind, kind_path, overlay_settings};
 pub struct AppliedSettings(BTreeMap<String, BTreeSet<String>>);
 
 impl AppliedSettings {
+    /// The kind of the record that has them.
+    pub const RECORD_KIND: &str = "phalanx.apply";
+
     /// The settings of a file that only their own lines prove it to know. All that it declares gets an entry.
     pub fn of(file: &ResourceFile) -> Self {
         let with_sections = Feature::FileSections.level();
@@ -55,6 +58,11 @@ impl AppliedSettings {
     pub fn replace(&mut self, declared: &Self) {
         self.0.retain(|id, _| !declared.0.contains_key(id));
         self.add(declared);
+    }
+
+    /// Whether [`Self::replace`] would change nothing.
+    pub fn agrees_with(&self, declared: &Self) -> bool {
+        declared.0.iter().all(|(id, keys)| self.0.get(id).map_or(keys.is_empty(), |known| known == keys))
     }
 
     /// Adds an empty entry for each queue, topic and subscription of `earlier` that is neither declared nor

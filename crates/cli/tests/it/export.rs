@@ -184,6 +184,31 @@ async fn a_deleted_line_turns_its_setting_off_whatever_else_the_file_has() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_record_of_applied_settings_keeps_its_form_and_disturbs_nothing() {
+    const STORED: &str = r#"{"policy p":["delay_retroactive"],"queue q":["forward_paused","ready_max"]}"#;
+    let dir = tempfile::tempdir().expect("a directory");
+    let (mut cluster, shell) = start(dir.path(), 1).await;
+    let stored = || shell.json("record get phalanx.apply settings")["value"].clone();
+    let file = "queue = [{ name = 'q', ready_max = 2, forward_paused = true }]\n\
+                policy = [{ name = 'p', pattern = 'x.*', delay_retroactive = true }]";
+    shell.run_with_input("apply -f - --dry-run", file).ok();
+    assert_eq!(shell.json("record list"), json!([]));
+    shell.run_with_input("apply -f -", file).ok();
+    assert_eq!(stored(), STORED);
+    assert!(!shell.run("export").err().contains("records"), "it is no record of a program");
+
+    // To a caller with narrow rights, the queues of others look deleted.
+    shell.run("queue delete q --yes").ok();
+    shell.run_with_input("apply -f -", "queue = [{ name = 'plain' }]").ok();
+    assert_eq!(stored(), STORED);
+
+    shell.run("record put phalanx.apply settings foreign").ok();
+    assert!(shell.run_with_input("apply -f -", file).err().contains("another form"));
+    assert_eq!(stored(), "foreign");
+    cluster.stop().await.expect("it stops");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_queue_that_keeps_a_setting_is_not_reported_as_declared() {
     let dir = tempfile::tempdir().expect("a directory");
     let (mut cluster, shell) = start(dir.path(), 1).await;

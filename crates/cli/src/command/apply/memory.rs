@@ -5,7 +5,7 @@ use phalanx_client::{Client, Error};
 use crate::resources::{AppliedSettings, KNOWN_LEVEL};
 use crate::terminal::output::note;
 
-const KIND: &str = "phalanx.apply";
+const KIND: &str = AppliedSettings::RECORD_KIND;
 const KEY: &str = "settings";
 /// How often the record is read again because another `apply` has changed it.
 const ATTEMPTS_MAX: usize = 8;
@@ -45,6 +45,9 @@ async fn try_change(client: &Client, change: &impl Fn(&mut AppliedSettings)) -> 
     change(&mut after);
     if after == before {
         Ok(())
+    } else if before.is_empty() && version != 0 {
+        // This command stores no empty record, so a program or a later release has written that one.
+        Err(Error::Invalid { message: format!("the record {KEY} of the kind {KIND} has another form") })
     } else if after.is_empty() {
         client.records().delete(KIND, KEY, Some(version)).await
     } else {

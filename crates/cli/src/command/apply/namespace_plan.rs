@@ -39,7 +39,7 @@ pub(super) struct NamespacePlan {
     pub(super) postponed: BTreeSet<String>,
     /// The settings that stay although the file omits them.
     pub(super) kept: Vec<KeptSetting>,
-    /// What the cluster is to remember of the file. `None`: the file says which settings it knows.
+    /// What the cluster is to remember of the file. `None`: nothing new, or it says which settings it knows.
     pub(super) declared_settings: Option<AppliedSettings>,
 }
 
@@ -277,6 +277,10 @@ async fn recall(
     }
     let (applied, _) = memory::read(client).await?;
     let mut declared = AppliedSettings::of(file);
+    // A caller with narrow rights may neither write the record nor see all queues, so it must not tidy up.
+    if applied.agrees_with(&declared) {
+        return Ok((applied, None));
+    }
     declared.forget_deleted(&applied, existing);
     Ok((applied, Some(declared)))
 }
