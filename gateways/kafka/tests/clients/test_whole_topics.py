@@ -136,9 +136,8 @@ def test_a_running_reader_finds_an_added_partition(phalanx, nodes, command):
 
 def test_a_filter_of_subscribe_sees_packed_records_also_in_an_added_partition(phalanx, nodes):
     def send(partition, values):
-        records = [
-            {"value": one, "partition": partition, "headers": {"is": str(one.islower())}} for one in values
-        ]
+        common = {"partition": partition}
+        records = [common | {"value": one, "headers": {"is": str(one.islower())}} for one in values]
         produce(nodes.config | {"linger.ms": 100}, "sifted", records)
 
     def subscribe(topic, count):
