@@ -22,7 +22,6 @@ pub mod catalog;
 pub mod command;
 pub mod digest;
 mod effects;
-pub mod history_gap;
 pub mod ids;
 pub mod invariants;
 pub mod limits;

@@ -37,7 +37,6 @@ mod draining;
 mod enqueue_due;
 mod forget;
 mod graces;
-mod history_gap;
 mod interface;
 mod invariants;
 mod journal;
@@ -389,7 +388,6 @@ impl Machine {
     fn detach_all(&mut self, uid: QueueUid, effects: &mut Effects) {
         journal::record(&mut self.journal, uid, || JournalChange::DetachAll(uid));
         self.with_queue(uid, effects, |queue, context| {
-            queue.await_attached(context);
             queue.detach_all(context);
             Reply::Done
         });

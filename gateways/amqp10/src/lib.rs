@@ -31,7 +31,6 @@ mod requeues;
 mod router;
 mod selector;
 mod send;
-mod spellings;
 mod start;
 mod state;
 mod subscriptions;

@@ -16,7 +16,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::config::HTTP_HOSTS_KEY;
 use crate::objects::{self, SqsCatalog};
-use crate::{Settings, SqsGateway, region, sns};
+use crate::{Settings, SqsGateway, sns};
 
 const LISTENER: ListenerSpec = ListenerSpec {
     key: "gateway.sqs.listen",
@@ -54,11 +54,7 @@ impl Gateway for SqsGateway {
     }
 
     fn preview_upgrade(client: Client, step: LevelStep) -> UpgradePreview {
-        Box::pin(async move {
-            let mut notes = region::preview_upgrade(&client, step).await?;
-            notes.extend(sns::upgrade::bindings::preview_upgrade(client, step).await?);
-            Ok(notes)
-        })
+        Box::pin(sns::upgrade::bindings::preview_upgrade(client, step))
     }
 
     fn owner_of(stored: &Stored, annotations: &Annotations) -> Option<Owner> {

@@ -196,10 +196,6 @@ impl StreamCore {
         }
     }
 
-    pub(super) fn is_attached(&self) -> bool {
-        matches!(self.connection, Connection::Attached(_))
-    }
-
     pub(super) fn has_ended(&self) -> bool {
         matches!(self.connection, Connection::Ended(_))
     }

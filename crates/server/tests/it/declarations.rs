@@ -40,9 +40,8 @@ async fn a_name_makes_an_object_a_gateways_only_if_it_is_older_than_declarations
     let old = declaration_of(&client, "old~1").await;
     assert!(old.is_recognised && old.traits.has(Trait::LimitsOnlyBytes));
     assert_eq!(declaration_of(&client, "new~1").await, Declaration::default());
-    for name in ["old.fifo", "new.fifo"] {
-        assert!(old_update_clears(&cluster, name).await, "only a mark keeps the settings of {name}");
-    }
+    assert!(!old_update_clears(&cluster, "old.fifo").await);
+    assert!(old_update_clears(&cluster, "new.fifo").await);
     assert_eq!(declaration_of(&client, "old").await, Declaration::recognised());
     assert_eq!(declaration_of(&client, "new").await, declared);
 

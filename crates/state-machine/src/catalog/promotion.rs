@@ -6,7 +6,8 @@ use crate::command::DeleteQueue;
 use crate::ids::{CATALOG, replica_slot};
 use crate::promotion::{Promotion, QueueCorrection};
 
-/// The record versions that a promotion skips in addition to those of its gap.
+/// The record versions that a promotion skips: more than the original region can have used without the
+/// standby seeing them.
 const RECORD_VERSIONS_SKIPPED: u64 = 1 << 24;
 
 impl Catalog {
@@ -42,7 +43,7 @@ impl Catalog {
         for correction in promotion.corrections.iter().rev().filter(|correction| correction.is_deleted) {
             self.delete_corrected(correction);
         }
-        self.skip_gap(promotion.gap, Vec::new(), self.record_version() + RECORD_VERSIONS_SKIPPED);
+        self.add_restored_records(Vec::new(), self.record_version() + RECORD_VERSIONS_SKIPPED);
         for row in promotion.records.iter().cloned() {
             let put = crate::command::PutRecord {
                 namespace: row.namespace,

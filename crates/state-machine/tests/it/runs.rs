@@ -153,7 +153,7 @@ impl History {
                     consumer: id(consumer),
                     incarnation,
                     clean,
-                    ..Detach::default()
+                    process_gone: false,
                 })
             }
             11 => {

@@ -336,7 +336,6 @@ fn of_a_restore(rng: &mut Rng) -> CommandKind {
                     _ => None,
                 })
                 .collect(),
-            gap: None,
         }),
     }
 }
@@ -356,7 +355,6 @@ fn any_but_restores(rng: &mut Rng) -> CommandKind {
             source: rng.chance(30).then(|| source(rng)),
             start: rng.chance(30).then(|| place(rng)),
             declared_traits: rng.chance(50).then(|| rng.below(1 << 17) as u32),
-            gap_ms: if rng.chance(20) { number(rng) } else { 0 },
         }),
         3 => CommandKind::DropQueue(DropQueue { uid: uid(rng), inboxes_digest: rng.chance(30).then_some(0) }),
         4 => purge(rng),
@@ -370,7 +368,7 @@ fn any_but_restores(rng: &mut Rng) -> CommandKind {
             consumer: who(rng),
             incarnation: number(rng),
             clean: rng.chance(50),
-            ..Detach::default()
+            process_gone: false,
         }),
         9 => CommandKind::SetWindow(SetWindow {
             uid: uid(rng),
@@ -673,7 +671,6 @@ fn restore(rng: &mut Rng) -> CommandKind {
         next: rng.below(4) as i32,
         dropped: (0..rng.below(2)).map(|_| uid(rng)).collect(),
         by_wall_clock: rng.chance(50),
-        gap_ms: number(rng),
     })
 }
 

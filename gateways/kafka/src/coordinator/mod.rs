@@ -34,8 +34,9 @@ use tokio::time::{Instant, sleep, timeout};
 use self::group::Group;
 pub(crate) use self::group::MemberClaim;
 pub(crate) use self::join::{Join, Joiner};
-use self::journal::{Journal, LoadedRow};
+use self::journal::Journal;
 use self::progress::LagHistory;
+use self::rows::Row;
 pub(crate) use self::rows::{OffsetRow, TransactionTopicRow};
 use self::transactions::Transaction;
 pub(crate) use self::transactions::{ProducerClaim, new_producer_id};
@@ -223,10 +224,10 @@ impl Coordinator {
 }
 
 impl CoordinatorState {
-    fn from_rows(rows: Vec<LoadedRow>) -> Self {
+    fn from_rows(rows: Vec<Row>) -> Self {
         let mut state = Self::default();
         let now = Instant::now();
-        for LoadedRow { row, is_inherited } in rows {
+        for row in rows {
             if let Some(row) = row.group {
                 state.group(&row.id.clone()).restore(row, now);
             }
@@ -240,11 +241,7 @@ impl CoordinatorState {
                 state.group(&row.group.clone()).offsets.insert((row.topic.clone(), row.partition), row);
             }
             if let Some(row) = row.transaction {
-                let mut transaction = Transaction::new(row);
-                if is_inherited {
-                    transaction.revoke();
-                }
-                state.transactions.insert(transaction.row.id.clone(), transaction);
+                state.transactions.insert(row.id.clone(), Transaction::new(row));
             }
         }
         state.bytes = state.groups.values().map(Group::bytes).sum::<usize>() + state.shares.bytes();

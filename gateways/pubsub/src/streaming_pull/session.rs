@@ -110,11 +110,9 @@ impl<'a> Session<'a> {
         let mut write: Option<Write<'_>> = None;
         let mut refreshes = ticks(REFRESH_INTERVAL);
         loop {
-            if self.feed.was_cut_off() {
+            if self.feed.was_interrupted() {
                 // This node may be cut off, and the client's next stream may reach another.
-                return Err(Status::unavailable(
-                    "The subscription's leader cannot be reached. Connect again.",
-                ));
+                return Err(Status::unavailable("The subscription's leader has changed. Connect again."));
             }
             if free.is_some() {
                 self.feed.resume();
@@ -129,7 +127,7 @@ impl<'a> Session<'a> {
             let may_read = self.settler.has_room() && !self.is_half_closed;
             let count_min = self.count_min().filter(|_| free.is_some());
             let has_news = |feed: &Feed| {
-                feed.was_cut_off()
+                feed.was_interrupted()
                     || count_min
                         .is_some_and(|count| feed.is_paused() || feed.has_run(count, RESPONSE_BYTES_MAX))
             };

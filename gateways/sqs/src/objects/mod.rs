@@ -62,7 +62,8 @@ impl SqsCatalog {
             signed_region: None,
             base_url: self.base_url.clone(),
             path: None,
-            invocation: None,
+            invocation_id: None,
+            may_be_retry: false,
             trace_header: None,
         })
     }

@@ -45,10 +45,9 @@ class AgainstModel:
         check = self.model()
         with self.phalanx(run) as phalanx:
             for count, step in enumerate(program, 1):
-                with run.surroundings.step(count - 1):
-                    began_s = time.monotonic()
-                    outcome = phalanx(deepcopy(step))
-                    ended_s = time.monotonic()
+                began_s = time.monotonic()
+                outcome = phalanx(deepcopy(step))
+                ended_s = time.monotonic()
                 try:
                     check(Event(deepcopy(step), deepcopy(outcome), began_s, ended_s))
                 except Violation as violation:
@@ -66,8 +65,7 @@ class Guided:
         with self.phalanx(run) as phalanx:
             for count, step in enumerate(program, 1):
                 try:
-                    with run.surroundings.step(count - 1):
-                        phalanx(deepcopy(step))
+                    phalanx(deepcopy(step))
                 except Violation as violation:
                     yield Difference(program[:count], violation.allowed, violation.observed, violation.rule)
 

@@ -36,7 +36,6 @@ impl Queue {
             }
             self.refresh_consumers();
         }
-        self.catch_up(context, number);
         Reply::Done
     }
 }

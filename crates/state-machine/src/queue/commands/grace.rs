@@ -19,7 +19,8 @@ impl Queue {
                 uid: self.uid(),
                 consumer: one.id,
                 incarnation: one.incarnation,
-                ..Detach::default()
+                clean: false,
+                process_gone: false,
             };
             Some((grace_end(one)?, renewal))
         })

@@ -11,7 +11,6 @@ mod ends;
 mod generate;
 mod letters;
 mod order;
-mod presence;
 mod queue;
 mod rounds;
 mod run;

@@ -19,7 +19,6 @@ mod limits;
 mod looking;
 mod overflow;
 mod page_rewrites;
-mod presence;
 mod priority;
 mod ready_limit;
 mod receivers;

@@ -6,7 +6,6 @@
 mod copies;
 mod model;
 mod rules;
-mod states;
 mod timed;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -95,7 +94,6 @@ fn put(uid: u64, version: u64, source: Option<(&str, &str)>) -> CommandKind {
         source,
         start,
         declared_traits: None,
-        gap_ms: 0,
     })
 }
 

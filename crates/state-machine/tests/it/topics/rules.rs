@@ -50,7 +50,7 @@ fn command(random: &mut Rng, round: u64) -> CommandKind {
             consumer,
             incarnation: round,
             clean: random.chance(50),
-            ..Detach::default()
+            process_gone: false,
         }),
         58..62 => CommandKind::SetWindow(SetWindow {
             uid,

@@ -60,7 +60,6 @@ impl Table {
                 auto_delete: false,
                 internal: name.starts_with("amq.rabbitmq."),
                 arguments: Arguments::new(),
-                is_redeclared: false,
             };
             (name.to_owned(), exchange)
         });

@@ -8,7 +8,6 @@ mod headers;
 mod index;
 mod mismatch;
 mod reach;
-mod redeclaration;
 mod router;
 mod traffic;
 

@@ -23,10 +23,7 @@ final class Run {
     private final Members members;
 
     Run(Clients clients) {
-        this(clients, "run" + COUNT.incrementAndGet() + "-");
-    }
-
-    Run(Clients clients, String prefix) {
+        var prefix = "run" + COUNT.incrementAndGet() + "-";
         var notation = new Notation();
         topics = new Topics(clients.admin, prefix);
         partitions = new Partitions(clients, topics, notation);
