@@ -185,12 +185,13 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: producers are refused because a queue is at its limit"
 
-      # The gauge comes from replicated counts, so a failover neither raises nor ends the alert. What somebody
-      # asked to remove is left out. Add the reasons that your queues are meant to have, such as `expired`.
+      # The gauge comes from replicated counts, so a failover neither raises nor ends the alert. What a queue
+      # expects is left out. The second line is for nodes of 0.3.0, which do not know what that is.
       - alert: PhalanxMessagesDiscarded
         expr: >-
           sum by (job, reason) (
-            max_over_time(phalanx_discarded_recently{reason!~"purged|deleted|queue_deleted|skipped"}[1m])
+            max_over_time(phalanx_discarded_unexpectedly[1m])
+            or max_over_time(phalanx_discarded_recently{reason!~"purged|deleted|queue_deleted|skipped"}[1m])
           ) > 0
         labels: {severity: warning}
         annotations:

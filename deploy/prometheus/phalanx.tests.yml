@@ -282,3 +282,16 @@ tests:
           - exp_labels: {severity: warning, job: phalanx, reason: expired}
             exp_annotations: {summary: "phalanx has discarded messages (expired): `phalanx books` says where"}
       - {eval_time: 12m, alertname: PhalanxMessagesDiscarded}
+
+  - name: a discard alerts only if its queue does not expect it
+    interval: 15s
+    input_series:
+      - {series: 'phalanx_discarded_recently{job="phalanx", instance="a", reason="over_limit"}', values: "900x20"}
+      - {series: 'phalanx_discarded_unexpectedly{job="phalanx", instance="a", reason="over_limit"}', values: "0x9 1x9"}
+    alert_rule_test:
+      - {eval_time: 2m, alertname: PhalanxMessagesDiscarded}
+      - eval_time: 4m
+        alertname: PhalanxMessagesDiscarded
+        exp_alerts:
+          - exp_labels: {severity: warning, job: phalanx, reason: over_limit}
+            exp_annotations: {summary: "phalanx has discarded messages (over_limit): `phalanx books` says where"}

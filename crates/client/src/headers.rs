@@ -225,7 +225,7 @@ registry! {
         /// copy.
         TOPIC_COPY = "phalanx-amqp10-topic-copy",
         /// The routing key with which the message was also published to the topic that carries all topic
-        /// strings.
+        /// strings. In that topic, it is the key of the other spelling of an address with IBM's properties.
         TREE_KEY = "phalanx-amqp10-tree-key",
         /// The kind of body: `string`, `binary` or `sections`. Absent if the body is one `data` section.
         BODY = "phalanx-amqp10-body",

@@ -134,12 +134,12 @@ pub use admin::{CriticalDomain, NodeReport};
 pub use admin::{
     Extended, ExtendedAdmin, Extensible, ExtraQueueSettings, ExtraSubscriptionSettings, ExtraTopicSettings,
 };
+pub use admin::{FirstRegion, PromoteMode, PromotedGroup, Promotion, StandbyNode, Standbys};
 pub use admin::{
     History, HistorySample, QueueCondition, QueueFilter, QueueOrder, QueueStats, QueueStatsPage,
     QueueStatsQuery, QueueStatsReader, QueueTotals,
 };
 pub use admin::{Page, StandaloneSubscription, SubscriptionStart, TopicName};
-pub use admin::{PromoteMode, PromotedGroup, Promotion, StandbyNode, Standbys};
 pub use admin::{QueueBalance, QueueMove};
 pub use admin::{ScrubFinding, ScrubStatus, UnreadableMessage};
 pub use builder::ClientBuilder;

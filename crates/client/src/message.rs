@@ -339,13 +339,24 @@ pub struct Sent {
 }
 
 /// The result of [`Client::send_with_receipt`](crate::Client::send_with_receipt).
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Eq)]
 #[non_exhaustive]
 pub struct SendReceipt {
     /// One result for each message, in order.
     pub sent: Vec<Sent>,
     /// The uid of the queue or topic that stored the messages. `None` if the node runs version 0.1.
     pub queue_uid: Option<u64>,
+    /// Whether the queue remembered the request id and stored nothing, so that this is the result of an
+    /// earlier attempt. With [`Client::with_send_guard`](crate::Client::with_send_guard), it is `false` if
+    /// that attempt may have been one of the same call.
+    pub is_repeated: bool,
+}
+
+/// Leaves out `is_repeated`, because programs compare the receipt of a retry with that of the first attempt.
+impl PartialEq for SendReceipt {
+    fn eq(&self, other: &Self) -> bool {
+        self.sent == other.sent && self.queue_uid == other.queue_uid
+    }
 }
 
 impl SendReceipt {
@@ -353,6 +364,7 @@ impl SendReceipt {
         Self {
             sent: sent_results(response, messages).collect(),
             queue_uid: Some(response.queue_uid).filter(|uid| *uid != 0),
+            is_repeated: response.repeated,
         }
     }
 }

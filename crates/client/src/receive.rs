@@ -41,6 +41,9 @@ pub struct ReceiveOptions {
     /// Promises that no earlier call used this `request_id`, so that the client need not search the parts of
     /// a partitioned queue for an earlier attempt.
     pub is_first_attempt: bool,
+    /// With `is_first_attempt`: fails with [`Error::AlreadyExists`] if the queue finds that another call has
+    /// used the id, instead of returning that call's messages. Nodes up to version 0.3 ignore it.
+    pub rejects_used_id: bool,
     /// The maximum number of messages to receive, from 1 to 1,024. Default: 1.
     pub messages: u32,
     /// How long to wait for the first message, at most 20 s. Default: zero.
@@ -93,6 +96,7 @@ impl Default for ReceiveOptions {
         Self {
             request_id: None,
             is_first_attempt: false,
+            rejects_used_id: false,
             messages: 1,
             wait: Duration::ZERO,
             lease: None,
@@ -268,6 +272,7 @@ impl Shared {
             expire_deferred: options.expire_deferred,
             selector: options.selector.clone(),
             probe: false,
+            reject_used_id: options.rejects_used_id && options.is_first_attempt,
         };
         // Set once an earlier attempt may have been executed.
         let repeated = AtomicBool::new(false);

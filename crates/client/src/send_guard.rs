@@ -60,7 +60,8 @@ impl Shared {
             let response =
                 result.map_err(|error| if may_have_stored { error.into_unknown() } else { error })?;
             if response.later_queue_uid == 0 {
-                return Ok(response);
+                let repeated = response.repeated && !outcome_unknown.load(Ordering::Relaxed);
+                return Ok(v1::SendResponse { repeated, ..response });
             }
             uid = response.later_queue_uid;
             self.home_uids.set(queue, uid);

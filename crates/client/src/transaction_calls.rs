@@ -20,6 +20,33 @@ const STAGE_BYTES_MAX: usize = 2 * 1024 * 1024;
 const ARRIVAL_WAIT_MAX: Duration = Duration::from_secs(50);
 
 impl Client {
+    /// Waits until `target` has the messages of all committed transactions whose first queue is `source`, so
+    /// that a plain send cannot overtake them. It needs the permissions to receive from `source` and to send
+    /// to `target`. Nodes up to version 0.3 do not wait.
+    ///
+    /// # Errors
+    /// Returns [`Error::QueueFull`] if those messages wait for room, and [`Error::QueueNotFound`] if one of
+    /// the queues does not exist.
+    pub async fn await_transactions(&self, source: &str, target: &str) -> Result<(), Error> {
+        let request = v1::TransactRequest {
+            namespace: self.namespace().to_owned(),
+            settles: vec![v1::TransactSettle { queue: source.to_owned(), ..Default::default() }],
+            sends: vec![v1::TransactSend { queue: target.to_owned(), ..Default::default() }],
+            arriving: Some(v1::PendingArrival::default()),
+            ..Default::default()
+        };
+        let home = self.key(source);
+        let call = self.shared.call(self.shared.to_queue(&home, Idempotency::ReadOnly), |target, _| {
+            let request = request.clone();
+            async move { messages_client(&target).transact(request).await }
+        });
+        match call.await {
+            // Older nodes reject the request, and commit nothing.
+            Ok(_) | Err(Error::Invalid { .. }) => Ok(()),
+            Err(error) => Err(error),
+        }
+    }
+
     /// Commits a request that names no partitioned queue.
     pub(crate) async fn transact_as_named(
         &self,

@@ -274,8 +274,9 @@ pub fn append_page_shared(
 ) -> Vec<(usize, Bytes)> {
     let mut shared = Vec::new();
     if page.messages.is_empty() && page.next_offset > offset {
-        // Compaction has removed all records here. An empty batch moves the consumer past the gap.
-        let mut empty = BatchBuilder::new(offset);
+        // Compaction has removed all records here, or a restore has skipped the offsets. An empty batch moves
+        // the consumer past the gap. It may begin later than asked, since it cannot span more than an `i32`.
+        let mut empty = BatchBuilder::new(offset.max(page.next_offset.saturating_sub(i32::MAX as u64)));
         empty.skip_to(page.next_offset - 1);
         empty.finish(None, output);
         return shared;

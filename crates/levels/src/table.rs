@@ -290,4 +290,17 @@ features! {
     LinkQueues = 11,
     /// The settings that a gateway has added to a queue outlast the creations and updates that omit them.
     AddedSettings = 11,
+    /// A restore and a promotion skip the sequences, offsets, tokens and uids of the history that they lose.
+    HistoryGaps = 11,
+    /// A queue waits for the consumers whose streams the cluster has ended, and they count as present.
+    Presence = 11,
+    /// Delays and expiries take effect in the backlog of a subscription without waiting for a consumer.
+    BacklogStates = 11,
+    /// SQS: all gateways derive the id of a request from its content too.
+    WholeRequestIds = 11,
+    /// A queue that is declared while its last consumers are away outlasts them, and so does an exchange of
+    /// RabbitMQ its last bindings. The conditions of a deletion are checked in the queue's log.
+    Redeclarations = 11,
+    /// A queue can expire after less than a second.
+    ShortExpiry = 11,
 }

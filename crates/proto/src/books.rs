@@ -32,6 +32,7 @@ impl Books {
                 own.count += end.count;
                 own.last_ms = own.last_ms.max(end.last_ms);
                 own.recent += end.recent;
+                own.recent_expected += end.recent_expected;
                 own.per_second += end.per_second;
             }
             Err(position) => self.ends.insert(position, *end),

@@ -14,6 +14,7 @@ mod groups;
 mod headers;
 mod holds;
 mod journal;
+mod lifetime;
 mod logs;
 mod members;
 mod messages;
@@ -34,8 +35,8 @@ pub use catalog::{
     UpdateQueue,
 };
 pub use consumers::{
-    Attach, ConsumerProgress, Credit, Detach, LateAck, Receive, SetCredit, SetWindow, Settle, SettleAction,
-    SettleItem, TokenRange,
+    Attach, ConsumerProgress, Credit, Detach, DetachWait, LateAck, Receive, SetCredit, SetWindow, Settle,
+    SettleAction, SettleItem, TokenRange,
 };
 pub use declaration::Declaration;
 pub use forget::Forget;
@@ -46,6 +47,7 @@ pub use journal::{
     CatchUp, JournalChange, JournalEntry, JournalForget, JournalResult, JournalStep, JournalSubscription,
     JournalSweep, MoveProof,
 };
+pub use lifetime::{EndIf, Redeclare};
 pub use logs::{Append, AppendBatch, IfLatest, Marker, MessageRecords, ProducerSequence, TrimTopic};
 pub use members::{
     Balance, ConfirmGroup, GroupRow, JoinNode, NodeRow, NodeState, PlaceGroup, ReplicaRow, SetNode,
@@ -117,7 +119,7 @@ pub struct Command {
         tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, \
                 26, 27, 28, 29, 30, 31, 32, 34, 35, 36, 37, 38, 39, 40, 41, 42, 43, 44, 45, 46, 47, 48, \
                 49, 50, 51, 52, 53, 54, 55, 58, 59, 60, 61, 62, 63, 64, 65, 70, 71, 78, 79, 80, 180, \
-                190, 290, 291"
+                190, 290, 291, 320, 321"
     )]
     pub kind: Option<CommandKind>,
 }
@@ -260,6 +262,12 @@ pub enum CommandKind {
     /// Forgets idle producers, and the books and tombstones of deleted queues.
     #[prost(message, tag = "190")]
     Forget(Forget),
+    /// Keeps an `auto_delete` queue whose last consumers are away until it has had another one.
+    #[prost(message, tag = "320")]
+    Redeclare(Redeclare),
+    /// Makes a queue expire now, if it is empty or unused.
+    #[prost(message, tag = "321")]
+    EndIf(EndIf),
     /// Catalog: the first entry of a cluster.
     #[prost(message, tag = "40")]
     Bootstrap(Bootstrap),
@@ -379,6 +387,8 @@ impl CommandKind {
             Self::Hold(command) => Some(command.uid),
             Self::SetCredit(command) => Some(command.uid),
             Self::PullWaiting(command) => Some(command.uid),
+            Self::Redeclare(command) => Some(command.uid),
+            Self::EndIf(command) => Some(command.uid),
             Self::AssignSelected(command) => Some(command.uid),
             _ => None,
         }
@@ -463,6 +473,10 @@ pub struct PutQueue {
     /// For a new queue: its [`Declaration::trait_bits`]. Absent = it has no declaration, and is recognised.
     #[prost(uint32, optional, tag = "300")]
     pub declared_traits: Option<u32>,
+    /// For a new queue or topic: the span of the [gap](crate::history_gap) that it begins by skipping, ms.
+    /// From feature level 11.
+    #[prost(uint64, tag = "310")]
+    pub gap_ms: u64,
 }
 
 /// See [`CommandKind::DropQueue`]. A retry succeeds without effect.

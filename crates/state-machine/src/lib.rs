@@ -22,6 +22,7 @@ pub mod catalog;
 pub mod command;
 pub mod digest;
 mod effects;
+pub mod history_gap;
 pub mod ids;
 pub mod invariants;
 pub mod limits;

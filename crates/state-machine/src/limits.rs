@@ -54,6 +54,13 @@ pub const RESUME_MAX_MS: u64 = 600_000;
 pub const RECEIPT_WAIT_MS: u64 = 5_000;
 /// The least grace that a new leader leaves to a detached consumer with `resume_min_ms`, ms.
 pub const NEW_TERM_GRACE_MS: u64 = 4_000;
+/// How long a consumer counts as present after the cluster has ended its stream, ms.
+pub const PRESENCE_WAIT_MS: u64 = 4_000;
+/// How long a consumer that is back may take to make room for more of the messages that waited for it, ms.
+pub const CATCH_UP_MS: u64 = 250;
+/// How long after the return of a consumer the sends that have waited with it are still expected, ms. It
+/// covers the longest delay of a client between two retries, and the first settle.
+pub const LATE_SENDS_MS: u64 = 750;
 /// Maximum number of groups that stay with one stream between their messages. Beyond them it lets go of the
 /// oldest.
 pub const OWNED_GROUPS_MAX: usize = 2_048;
@@ -168,6 +175,9 @@ const _: () = assert!(phalanx_filter::FIELD_BYTES_MAX <= GROUP_KEY_BYTES_MAX);
 /// Maximum number of messages that one command takes from the topic into a subscription; the rest is due in
 /// the next entry.
 pub const PULLS_PER_COMMAND_MAX: usize = 4_096;
+/// Maximum number of messages that all subscriptions of a topic together pull only for their timers. Each
+/// subscription has an equal share.
+pub const PULLED_AHEAD_MAX: u64 = 4_194_304;
 /// Maximum number of changes of one queue's settings that have not reached all its messages yet.
 pub const REVISIONS_MAX: usize = 16;
 /// Maximum number of earlier times to live that a subscription remembers for its backlog.
@@ -185,9 +195,9 @@ pub const RETAIN_MAX_MS: u64 = 3_653 * DAY_MS;
 pub const RETAINED_FULL_MESSAGES: u64 = LENGTH_MAX / 100 * 99;
 /// Retained payload bytes from which a topic whose `retain_bytes` is [`BYTES_MAX`] rejects more messages.
 pub const RETAINED_FULL_BYTES: u64 = BYTES_MAX / 64 * 63;
-/// Shortest disuse after which a queue may expire, ms: receives that find nothing are noted every quarter of
-/// it.
-pub const EXPIRES_MIN_MS: u64 = 1_000;
+/// Shortest disuse after which a queue may expire below
+/// [`Feature::ShortExpiry`](phalanx_levels::Feature::ShortExpiry), ms.
+pub const OLDER_EXPIRES_MIN_MS: u64 = 1_000;
 /// Longest disuse after which a queue may expire, ms.
 pub const EXPIRES_MAX_MS: u64 = 365 * DAY_MS;
 /// Messages leave the retention of a topic in steps of this, ms, so that they cause few ticks.

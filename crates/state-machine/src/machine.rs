@@ -37,6 +37,7 @@ mod draining;
 mod enqueue_due;
 mod forget;
 mod graces;
+mod history_gap;
 mod interface;
 mod invariants;
 mod journal;
@@ -388,6 +389,7 @@ impl Machine {
     fn detach_all(&mut self, uid: QueueUid, effects: &mut Effects) {
         journal::record(&mut self.journal, uid, || JournalChange::DetachAll(uid));
         self.with_queue(uid, effects, |queue, context| {
+            queue.await_attached(context);
             queue.detach_all(context);
             Reply::Done
         });

@@ -104,6 +104,7 @@ fn translate_consumer(mut row: ConsumerRow) -> ConsumerRow {
         group_window: 0,
         resume_min_ms: 0,
         confirmed_through: None,
+        wait: None,
         returns_last: false,
         owned_groups: Vec::new(),
         results_expiring_below: 0,
@@ -143,6 +144,12 @@ impl Translator {
         self.now_ms = now_ms;
         self.set_wall_offset(0);
         self.current_uids = (0, 0);
+    }
+
+    /// The time since the last entry of the shard whose rows have just come, ms.
+    #[must_use]
+    pub fn shard_age_ms(&self) -> u64 {
+        self.shift_ms
     }
 
     fn set_wall_offset(&mut self, wall_offset_ms: i64) {
@@ -327,6 +334,7 @@ impl Translator {
             self.check_standalone_level(&row.name)?;
         }
         let level = match row.record_log {
+            _ if !row.gaps.is_empty() => Feature::HistoryGaps.level(),
             None => 0,
             Some(log) if log.level != 0 => log.level,
             Some(log) if log.gap_end != 0 => Feature::Standby.level(),

@@ -30,12 +30,14 @@ mod messages;
 mod revisions;
 mod times;
 
-pub use consumers::{ConsumerRow, CreditRow, HoldRow};
+pub use consumers::{ConsumerRow, CreditRow, HoldRow, WaitRow};
 pub use idempotency::{
     DuplicateRow, IdWindowItem, IdWindowRow, IdWindowValue, ProducerRow, SendResultRow, SendResultsRow,
     SettleResultsRow,
 };
-pub use logs::{AppendedBatchRow, CopyRow, LogTransactionRow, RecordLogRow, RecordProducerRow, RecordSpan};
+pub use logs::{
+    AppendedBatchRow, CopyRow, GapRow, LogTransactionRow, RecordLogRow, RecordProducerRow, RecordSpan,
+};
 pub use messages::{
     LeaseItem, LeaseRow, LostBody, MessageStateRow, OutboxRow, PageMessage, PageRow, PageStateRow,
     PastDelivery, ScheduleMark, YieldRow,
@@ -116,6 +118,9 @@ pub struct RestoreRow {
     /// Whether its queues change.
     #[prost(enumeration = "CopyState", tag = "7")]
     pub copy_state: i32,
+    /// See [`Restore::gap_ms`](crate::command::Restore::gap_ms).
+    #[prost(uint64, tag = "310")]
+    pub gap_ms: u64,
 }
 
 /// How staged queues relate to their source.
@@ -428,6 +433,10 @@ pub struct QueueRow {
     /// negative one, it is `Sequence::MAX`.
     #[prost(uint64, tag = "31")]
     pub priority_end: Sequence,
+    /// Topics only: the sequence after the last message that was delayed, or expired before an earlier one;
+    /// 0 = none. Written from feature level 11 on.
+    #[prost(uint64, tag = "340")]
+    pub timed_end: Sequence,
     /// Messages that were dropped to make room, ever.
     #[prost(uint64, tag = "32")]
     pub dropped_total: u64,
@@ -466,9 +475,15 @@ pub struct QueueRow {
     /// How often it has forgotten sources: see [`Transfer::inbox_epoch`](crate::command::Transfer).
     #[prost(uint64, tag = "291")]
     pub inbox_epoch: u64,
+    /// With `auto_delete`: it stays until it has had another consumer. From feature level 11.
+    #[prost(bool, tag = "320")]
+    pub is_redeclared: bool,
     /// See [`PutQueue::declared_traits`](crate::command::PutQueue::declared_traits).
     #[prost(uint32, optional, tag = "300")]
     pub declared_traits: Option<u32>,
+    /// Topics only: what it has skipped, oldest first.
+    #[prost(message, repeated, tag = "310")]
+    pub gaps: Vec<GapRow>,
 }
 
 /// The last round that a fair queue has reached in one priority. Stored.

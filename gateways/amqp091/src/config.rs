@@ -5,12 +5,14 @@ use std::time::Duration;
 
 use phalanx_gateway::MemoryShare;
 use phalanx_gateway::config::{ConfigError, comma_separated, require, require_namespace, require_within};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, Serializer};
 
 /// Most `connections`.
 const CONNECTIONS_MAX: i128 = 1_000_000;
 /// Least `memory_bytes`: room for a few of the largest messages.
 const MEMORY_BYTES_MIN: usize = 64 << 20;
+/// RabbitMQ's default consumer timeout.
+const QUORUM_CONSUMER_TIMEOUT_MS: u64 = 30 * 60 * 1_000;
 
 /// Settings of the gateway. Those that serde skips are no keys.
 #[derive(Clone, Debug, Deserialize, Serialize)]
@@ -61,7 +63,9 @@ pub struct Settings {
     /// that wait for their clients have a limit of the same size.
     pub memory_bytes: usize,
     /// How long a client may hold a delivery unless its queue says otherwise, ms; 0: without a limit.
-    pub consumer_timeout_ms: u64,
+    /// `None`: 30 minutes in a quorum queue, and no limit in others, as in RabbitMQ 4.3.
+    #[serde(serialize_with = "serialize_timeout")]
+    pub consumer_timeout_ms: Option<u64>,
     /// Whether clients of AMQP 1.0 are offered direct reply-to. Requesters in Java and .NET then use it
     /// unasked, although their responders may lack the permission to it, or reply in transactions.
     pub amqp10_direct_reply_to: bool,
@@ -84,15 +88,21 @@ impl Default for Settings {
             heartbeat: Duration::from_secs(60),
             connections_max: 16_384,
             memory_bytes: 256 * 1024 * 1024,
-            consumer_timeout_ms: 30 * 60 * 1_000,
+            consumer_timeout_ms: None,
             amqp10_direct_reply_to: false,
         }
     }
 }
 
+/// The host learns a key and its type from the serialized defaults, which cannot have a `None`.
+fn serialize_timeout<S: Serializer>(timeout_ms: &Option<u64>, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_u64(timeout_ms.unwrap_or(QUORUM_CONSUMER_TIMEOUT_MS))
+}
+
 impl Settings {
-    pub(crate) fn consumer_timeout(&self) -> Option<Duration> {
-        (self.consumer_timeout_ms > 0).then(|| Duration::from_millis(self.consumer_timeout_ms))
+    pub(crate) fn consumer_timeout(&self, is_quorum: bool) -> Option<Duration> {
+        let timeout_ms = self.consumer_timeout_ms.or(is_quorum.then_some(QUORUM_CONSUMER_TIMEOUT_MS))?;
+        (timeout_ms > 0).then(|| Duration::from_millis(timeout_ms))
     }
 
     pub(crate) fn check(&self) -> Result<(), ConfigError> {

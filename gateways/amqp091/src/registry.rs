@@ -75,7 +75,7 @@ pub(crate) struct ConsumerInfo {
     pub(crate) exclusive: bool,
     pub(crate) prefetch: u16,
     pub(crate) arguments: FieldTable,
-    /// The consumer timeout that its queue had when the consumer started.
+    /// The consumer timeout that applied when the consumer started.
     pub(crate) timeout: Option<Duration>,
 }
 

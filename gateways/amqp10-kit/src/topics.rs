@@ -8,6 +8,8 @@ use crate::Error;
 
 /// The topic that carries the topic strings of a namespace.
 pub const TREE: &str = "amqp.topics";
+/// What a filter calls the routing key.
+pub const ROUTING_KEY: &str = "@routing_key";
 
 /// The longest routing key or pattern, bytes.
 const KEY_BYTES_MAX: usize = 255;
@@ -43,9 +45,32 @@ pub fn subscription(topic: &str) -> Result<SubscriptionSettings, Error> {
         _ => escape(level),
     })?;
     if has_dotted_wildcards(topic) {
-        return Ok(SubscriptionSettings { filter: dotted_filter(topic)?, ..SubscriptionSettings::default() });
+        let filter = dotted_filter(topic, ROUTING_KEY)?;
+        return Ok(SubscriptionSettings { filter, ..SubscriptionSettings::default() });
     }
     Ok(SubscriptionSettings { pattern, ..SubscriptionSettings::default() })
+}
+
+/// Like [`subscription`], but the pattern leaves the last level to a test of `variable`, which is
+/// [`ROUTING_KEY`] or a header with such a key. `None`: that level is a wildcard.
+pub fn split_conditions(topic: &str, variable: &str) -> Result<Option<(String, String)>, Error> {
+    if has_dotted_wildcards(topic) {
+        return Ok(Some((String::new(), dotted_filter(topic, variable)?)));
+    }
+    let pattern = subscription(topic)?.pattern;
+    if !has_wildcards(topic) {
+        return Ok(Some((String::new(), format!("{variable} = {}", filter_string(&pattern)))));
+    }
+    let parts = pattern.rsplit_once('.').filter(|(_, last)| !matches!(*last, "*" | "#"));
+    Ok(parts.map(|(stem, last)| {
+        let is_alone = format!("{variable} = {}", filter_string(last));
+        let ends = filter_string(&format!("%.{}", escape_for_like(last)));
+        (format!("{stem}.*"), format!("{is_alone} or {variable} like {ends} escape '!'"))
+    }))
+}
+
+fn escape_for_like(key: &str) -> String {
+    key.replace('!', "!!").replace('%', "!%").replace('_', "!_")
 }
 
 fn escape(level: &str) -> String {
@@ -68,10 +93,10 @@ fn has_dotted_wildcards(topic: &str) -> bool {
 }
 
 /// Such words are all in one level, which a pattern cannot look into.
-fn dotted_filter(topic: &str) -> Result<String, Error> {
-    let literal = |text: &str| escape(text).replace('!', "!!").replace('%', "!%").replace('_', "!_");
+fn dotted_filter(topic: &str, variable: &str) -> Result<String, Error> {
+    let literal = |text: &str| escape_for_like(&escape(text));
     let like = |words: &[String]| {
-        format!("@routing_key like {} escape '!'", filter_string(&words.join(&literal("."))))
+        format!("{variable} like {} escape '!'", filter_string(&words.join(&literal("."))))
     };
     let any = || "%".to_owned();
     let words: Vec<&str> = topic.split('.').collect();

@@ -31,6 +31,7 @@ mod requeues;
 mod router;
 mod selector;
 mod send;
+mod spellings;
 mod start;
 mod state;
 mod subscriptions;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use phalanx_amqp10_wire::{Message as AmqpMessage, Value};
+use phalanx_amqp10_wire::{Map, Message as AmqpMessage, Value};
 use phalanx_client::headers::{dead_letter, sqs};
 use phalanx_client::limits::LARGE_HEADERS_BYTES_MAX;
 use phalanx_client::{Message, ReturnReason};
@@ -112,13 +112,8 @@ impl DeliveryForm {
             node.session.convert(&self.queue.name, message, &mut shown);
         }
         let annotations = &mut shown.message_annotations;
-        if self.queue.is_quorum && history.failed_attempts > 0 {
-            annotations.insert(Value::symbol("x-delivery-count"), i64::from(history.failed_attempts));
-        }
-        let retry_count = if self.queue.is_quorum { retries::count(message) } else { 0 };
-        if retry_count > 0 || (history.failed_attempts > 0 && self.queue.has_delayed_retry()) {
-            let count = i64::from(history.failed_attempts) + i64::from(retry_count);
-            annotations.insert(Value::symbol(retries::ACQUIRED_COUNT), count);
+        if self.queue.is_quorum {
+            self.add_counts(message, history, annotations);
         }
         for (name, header) in DEAD_LETTER_ANNOTATIONS {
             annotations.0.retain(|(key, _)| key.as_str() != Some(name));
@@ -127,5 +122,25 @@ impl DeliveryForm {
             }
         }
         shown.to_bytes()
+    }
+
+    /// With a delayed retry, the annotations are those of RabbitMQ 4.3. Otherwise `x-delivery-count` has all
+    /// returns, as in 4.2, because programs limit their own retries by it.
+    fn add_counts(&self, message: &Message, history: &History, annotations: &mut Map) {
+        let failures = i64::from(history.failed_attempts);
+        let retries = if history.returned.is_some() { retries::count(message) } else { 0 };
+        let returns = failures + i64::from(retries);
+        if returns == 0 {
+            return;
+        }
+        let is_delayed = self.queue.has_delayed_retry()
+            || (retries > 0 && annotations.get("x-opt-delivery-time").is_some());
+        let delivery_count = if is_delayed { failures } else { returns };
+        if delivery_count > 0 {
+            annotations.insert(Value::symbol("x-delivery-count"), delivery_count);
+        }
+        if is_delayed {
+            annotations.insert(Value::symbol(retries::ACQUIRED_COUNT), returns);
+        }
     }
 }

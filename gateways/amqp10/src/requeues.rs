@@ -1,5 +1,5 @@
-//! RabbitMQ counts a released delivery towards the delivery limit, but not in `delivery-count`. A queue has
-//! one count, so a header says how many of the attempts were such requeues.
+//! In a classic queue, a released delivery is an attempt, but RabbitMQ leaves it out of `delivery-count`. So
+//! a header says how many of the attempts were such requeues. Release 0.3.0 also wrote it in quorum queues.
 
 use phalanx_client::headers::amqp10::REQUEUES;
 use phalanx_client::{HeaderChanges, Message};

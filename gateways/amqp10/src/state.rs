@@ -21,6 +21,7 @@ use tokio_util::sync::CancellationToken;
 use crate::metrics::GatewayMetrics;
 use crate::nodes::ConnectionNodes;
 use crate::rabbitmq::HostConnection;
+use crate::spellings::OlderSubscriptions;
 use crate::subscriptions::DeletedTopics;
 use crate::{Amqp10Gateway, Settings};
 
@@ -40,6 +41,7 @@ pub(crate) struct State {
     pub(crate) message_ids: MessageIdCache,
     pub(crate) names: Names,
     pub(crate) deleted_topics: DeletedTopics,
+    pub(crate) older_subscriptions: OlderSubscriptions,
     pub(crate) metrics: GatewayMetrics,
     pub(crate) shutdown: CancellationToken,
     /// Memory for messages on their way to receivers.
@@ -92,6 +94,7 @@ impl State {
             message_ids: MessageIdCache::new(&callers.own(), context.cluster_id.to_u128() as u64),
             names: Names::new(callers.own(), callers.features().clone()),
             deleted_topics: DeletedTopics::default(),
+            older_subscriptions: OlderSubscriptions::default(),
             shutdown: context.shutdown.clone(),
             memory: context.node.memory.pool("delivery", Some(&metrics.delivery_bytes)),
             transaction_memory: context.node.memory.pool_up_to("transactions", transaction_bytes, None),

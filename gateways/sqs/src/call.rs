@@ -4,7 +4,6 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use phalanx_client::{AccessAction, Client, Error, Id, Message};
-use phalanx_gateway::publish::SendRequest;
 use phalanx_gateway::{Caller, Resource};
 use ring::digest::{Context, SHA256};
 use serde_json::Value;
@@ -12,6 +11,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::client_errors::NO_QUEUE;
 use crate::gateway::State;
+use crate::invocation::Invocation;
 use crate::message::{headers, trace};
 use crate::queue::{Arn, StoredQueue, name};
 use crate::region::{RegionalName, Service, owned_arn};
@@ -71,10 +71,8 @@ pub(crate) struct Call {
     pub(crate) base_url: String,
     /// The path, if it names the queue.
     pub(crate) path: Option<String>,
-    /// Id that an SDK gives all attempts of one call.
-    pub(crate) invocation_id: Option<String>,
-    /// An SDK may have made this call before.
-    pub(crate) may_be_retry: bool,
+    /// What tells a retry of an SDK from a new call.
+    pub(crate) invocation: Option<Invocation>,
     /// The trace that the call belongs to, as X-Ray writes it.
     pub(crate) trace_header: Option<String>,
 }
@@ -257,36 +255,19 @@ impl Call {
     pub(crate) fn own_client(&self, address: &QueueAddress) -> Client {
         self.state.callers.own().in_namespace(address.client.namespace())
     }
-
-    /// A send of the caller, which is recognised if its SDK retries it.
-    pub(crate) fn send_request<'a>(&'a self, action: &str, address: &'a QueueAddress) -> SendRequest<'a> {
-        SendRequest {
-            client: &address.client,
-            caller: self.caller.as_deref(),
-            queue: &address.name,
-            id: self.request_id(action, address),
-            may_span_parts: false,
-        }
-    }
-
-    /// The id under which Phalanx recognises a retry. All attempts of an SDK's call have the same one.
-    pub(crate) fn request_id(&self, action: &str, address: &QueueAddress) -> Id {
-        match &self.invocation_id {
-            Some(invocation) => {
-                let caller = self.caller.as_deref().unwrap_or_default();
-                hashed_id(&[invocation, caller, action, &address.account, &address.name])
-            }
-            None => address.client.random_id(),
-        }
-    }
 }
 
 /// An id that follows from these strings.
 pub(crate) fn hashed_id(texts: &[&str]) -> Id {
+    hashed_bytes(texts.iter().map(|text| text.as_bytes()))
+}
+
+/// An id that follows from these byte strings.
+pub(crate) fn hashed_bytes<'a>(parts: impl IntoIterator<Item = &'a [u8]>) -> Id {
     let mut hash = Context::new(&SHA256);
-    for text in texts {
-        hash.update(&(text.len() as u64).to_be_bytes());
-        hash.update(text.as_bytes());
+    for part in parts {
+        hash.update(&(part.len() as u64).to_be_bytes());
+        hash.update(part);
     }
     let half = hash.finish().as_ref()[..16].try_into().expect("SHA-256 has 32 bytes");
     Id::from_u128(u128::from_be_bytes(half))

@@ -23,6 +23,7 @@ use crate::auth::{self, Identity};
 use crate::call::{Answer, Call};
 use crate::client_errors::NO_QUEUE;
 use crate::config::{Settings, is_region};
+use crate::invocation::Invocation;
 use crate::metrics::SqsMetrics;
 use crate::queue::cache::QueueCache;
 use crate::region::LocationCache;
@@ -32,10 +33,6 @@ use crate::wire::xml::Dialect;
 use crate::wire::{Input, json, without_empty, xml};
 use crate::{actions, limits, localstack, move_runner, other_services, sns};
 
-/// The header whose value is the same in all attempts of an SDK's call.
-const INVOCATION_ID: &str = "amz-sdk-invocation-id";
-/// Such as `attempt=1; max=3`.
-const ATTEMPT: &str = "amz-sdk-request";
 /// The trace of a call, as programs with X-Ray send it.
 const TRACE_ID: &str = "x-amzn-trace-id";
 /// Part of the user agent of the SDK for .NET.
@@ -215,10 +212,7 @@ impl SqsGateway {
             revoked: identity.revoked,
             base_url: self.base_url(&head.headers),
             path: (protocol != Protocol::Json).then(|| head.uri.path().trim_matches('/').to_owned()),
-            invocation_id: header_text(&head.headers, INVOCATION_ID).map(str::to_owned),
-            may_be_retry: head.headers.contains_key(INVOCATION_ID)
-                && !header_text(&head.headers, ATTEMPT)
-                    .is_some_and(|text| text.split(';').any(|field| field.trim() == "attempt=1")),
+            invocation: Invocation::of(head, body),
             trace_header: header_text(&head.headers, TRACE_ID).map(str::to_owned),
             state: Arc::clone(&self.0),
         };

@@ -29,6 +29,7 @@ mod effect;
 pub mod fuzzing;
 mod gateway;
 mod inspect;
+mod invocation;
 pub mod limits;
 mod localstack;
 pub mod message;

@@ -16,7 +16,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::config::HTTP_HOSTS_KEY;
 use crate::objects::{self, SqsCatalog};
-use crate::{Settings, SqsGateway, sns};
+use crate::{Settings, SqsGateway, region, sns};
 
 const LISTENER: ListenerSpec = ListenerSpec {
     key: "gateway.sqs.listen",
@@ -54,7 +54,11 @@ impl Gateway for SqsGateway {
     }
 
     fn preview_upgrade(client: Client, step: LevelStep) -> UpgradePreview {
-        Box::pin(sns::upgrade::bindings::preview_upgrade(client, step))
+        Box::pin(async move {
+            let mut notes = region::preview_upgrade(&client, step).await?;
+            notes.extend(sns::upgrade::bindings::preview_upgrade(client, step).await?);
+            Ok(notes)
+        })
     }
 
     fn owner_of(stored: &Stored, annotations: &Annotations) -> Option<Owner> {

@@ -58,6 +58,7 @@ class Cluster:
         wal: str = SMALL_WAL,
         gateway: str = "",
         gateway_config: str = "",
+        gateway_nodes: tuple[int, ...] | None = None,
         console: str = "",
         console_config: str = "",
         first_level: int | None = None,
@@ -71,7 +72,7 @@ class Cluster:
         `gateway` names a section of `[gateway]`, which each node then serves on its `gateway_ports`. With a name
         in `console`, each serves the console on its `console_ports`. `gateway_config` and `console_config` have
         further keys of these sections. In the first, `{second_port}` stands for the node's `second_ports`,
-        and `{address}` for its `gateway_addresses`.
+        and `{address}` for its `gateway_addresses`. With `gateway_nodes`, only these have the gateway.
 
         With `first_level`, the cluster has that feature level, and not the newest, until `raise_level`.
         """
@@ -83,6 +84,7 @@ class Cluster:
         self._shards = shards
         self._cluster_config = cluster_config
         self._gateway_config = gateway_config
+        self._gateway_nodes = gateway_nodes or nodes
         self._console = console
         self._console_config = console_config
         self._sections = wal
@@ -170,6 +172,12 @@ class Cluster:
         """Kills a node with SIGKILL and waits until its process has ended."""
         self._processes[node].kill()
         self._processes[node].wait()
+
+    def stop(self, node: int) -> None:
+        """Stops a node with SIGTERM, as an operator would, and waits until it has ended without an error."""
+        self._processes[node].terminate()
+        status = self._processes[node].wait(TIMEOUT_S)
+        assert status == 0, f"node {node} has stopped with status {status}"
 
     def restart(self, node: int) -> None:
         """Starts a killed node and waits until all are ready."""
@@ -322,7 +330,7 @@ class Cluster:
         for peer in founders:
             text += f"[[peers]]\nid = {peer}\npeer = '{self.host(peer)}:{self.advertised_peer_ports[peer]}'\n"
             text += f"client = '{self.host(peer)}:{self.client_ports[peer]}'\n"
-        if self.gateway:
+        if self.gateway and node in self._gateway_nodes:
             keys = self._gateway_config.replace("{second_port}", str(self.second_ports[node]))
             keys = keys.replace("{address}", self.gateway_addresses[node])
             text += f"[gateway.{self.gateway}]\nlisten = '{self.gateway_addresses[node]}'\n{keys}\n"

@@ -287,3 +287,10 @@ def test_a_guided_session_reports_its_violation_with_the_steps_so_far():
 
     program = [Step("send", 1), Step("peek"), Step("send", 2)]
     assert list(Guided(session)(program, Run())) == [Difference(program[:2], [1], [], "nothing is lost")]
+
+
+def test_long_outcomes_are_printed_where_they_differ():
+    program = "".join(f"send({number}, urgent={number == 900})\n" for number in range(2000)) + "peek()"
+    [finding] = verdict(judge(LosesUrgent), program).findings
+    assert "899, 900, 901" in finding.details and "899, 901" in finding.details
+    assert "1999" not in finding.details

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use futures::TryStreamExt as _;
-use phalanx_client::{Client, Connector, PromoteMode, Promotion};
+use phalanx_client::{Client, Connector, FirstRegion, PromoteMode, Promotion};
 
 use crate::trace;
 use crate::world::World;
@@ -85,7 +85,7 @@ pub async fn wait_for_standbys(client: Client, count: usize) -> Outcome {
 /// Promotes a standby region by force, and waits until it serves.
 pub async fn promote(client: Client) -> Outcome<Promotion> {
     loop {
-        match client.admin().promote(PromoteMode::Forced).await {
+        match client.admin().promote_with(PromoteMode::Forced, FirstRegion::Stop).await {
             Ok(report) if report.waits_for.is_none() => return Ok(report),
             other => trace::record(&format!("promote: {:?}", other.map(|report| report.waits_for))),
         }

@@ -62,8 +62,10 @@ class Promotion:
     groups: Tuple[PromotedGroup, ...]
     #: Standby nodes that do not take part. They join with an empty data directory.
     absent_nodes: Tuple[int, ...]
-    #: In a dry run, the reasons why the promotion would have to be forced.
+    #: In a dry run, the reasons why the promotion would be rejected.
     objections: Tuple[str, ...]
+    #: Whether the promotion leaves the first region running.
+    is_rehearsal: bool = False
 
     @classmethod
     def from_wire(cls, wire: pb.PromoteResponse) -> Promotion:
@@ -73,4 +75,5 @@ class Promotion:
             groups=tuple(map(PromotedGroup.from_wire, wire.groups)),
             absent_nodes=tuple(wire.absent_nodes),
             objections=tuple(wire.objections),
+            is_rehearsal=wire.is_rehearsal,
         )

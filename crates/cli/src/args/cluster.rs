@@ -92,10 +92,16 @@ pub enum ClusterCommand {
         /// Show what would be missing, without promoting.
         #[arg(long)]
         dry_run: bool,
-        /// Promote even if the first region is still serving, a standby is down, a shard was never copied, or
-        /// messages would have fewer replicas. If the first region is still serving, it is stopped.
+        /// Promote even if a standby is down, a shard was never copied, or messages would have fewer
+        /// replicas.
         #[arg(long)]
         force: bool,
+        /// Promote even if the first region is still serving, and stop that region for good.
+        #[arg(long)]
+        stop_first_region: bool,
+        /// Never stop the first region. Both clusters then deliver the same messages.
+        #[arg(long, conflicts_with = "stop_first_region")]
+        rehearsal: bool,
     },
     /// Stop reporting the lag of a standby node that is permanently gone.
     ForgetStandby {

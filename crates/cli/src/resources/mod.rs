@@ -1,8 +1,10 @@
 //! The files of `phalanx apply`: what they declare, and the steps that make a cluster match them.
 //!
 //! A file fully describes each resource that it names: an omitted setting is reset to its default, unless the
-//! setting is newer than the file. Omitted annotations are kept, because other programs may have set them.
+//! setting is newer than the file, and no file has set it. Omitted annotations are kept, because other
+//! programs may have set them.
 
+mod applied_settings;
 mod current;
 mod declaration;
 mod file_form;
@@ -23,6 +25,7 @@ use std::collections::BTreeSet;
 
 use serde::Serialize;
 
+pub use applied_settings::AppliedSettings;
 pub use current::Observed;
 pub use object::{DeclaredObject, DeclaredObjects, kind_path};
 pub use overlays::overlay_settings;
@@ -32,7 +35,7 @@ pub use queue::{DEAD_LETTER, DeclaredQueue, DeclaredSource, DeclaredStandalone};
 pub use resource::{Resource, ResourceKind};
 pub use schedule::DeclaredSchedule;
 pub use topic::{DeclaredBinding, DeclaredTopic};
-pub use unknown_settings::{KNOWN_LEVEL, level_of_keys};
+pub use unknown_settings::{KNOWN_LEVEL, KeptSetting, level_of_keys};
 
 /// The section of policies.
 pub const POLICY: &str = "policy";

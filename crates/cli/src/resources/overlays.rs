@@ -9,7 +9,7 @@ use phalanx_levels::Feature;
 use serde::de::DeserializeSeed as _;
 use serde_json::{Value, json};
 
-use super::ResourceFile;
+use super::{AppliedSettings, KeptSetting, ResourceFile, kind_path};
 
 /// A table of native settings, with the keys that lead to it.
 type OverlayTable<'a> = (Vec<&'a str>, &'a Spec);
@@ -38,23 +38,30 @@ impl ResourceFile {
         &mut self,
         protocol: &str,
         current: &[Definition],
-    ) -> BTreeMap<&'static str, u32> {
+        applied: &AppliedSettings,
+    ) -> Vec<(KeptSetting, u32)> {
         let known_level = self.known_level.unwrap_or(Feature::FileSections.level());
-        let mut kept = BTreeMap::new();
+        let mut kept = Vec::new();
         for (kind, objects) in self.objects.get_mut(protocol).into_iter().flatten() {
             let of_kind = current.iter().filter(|one| one.kind == *kind);
             let specs: BTreeMap<&str, &Spec> = of_kind.map(|one| (one.name.as_str(), &one.spec)).collect();
+            let kind = kind_path(protocol, kind);
             for object in objects {
                 let Some(stored) = specs.get(object.name.as_str()).copied() else { continue };
                 for (path, table) in tables(stored) {
                     for (setting, value) in entries(table).filter(|(setting, _)| setting.level > known_level)
                     {
+                        if applied.has(&kind, &object.name, setting.key) {
+                            continue;
+                        }
                         let Some(wanted) = table_at(&mut object.spec, &path) else { continue };
                         if wanted.contains_key(setting.key) {
                             continue;
                         }
                         wanted.insert(setting.key.to_owned(), value.clone());
-                        kept.insert(setting.key, setting.level);
+                        let one =
+                            KeptSetting { kind: kind.clone(), name: object.name.clone(), key: setting.key };
+                        kept.push((one, setting.level));
                     }
                 }
             }
@@ -104,7 +111,20 @@ mod tests {
         assert_eq!(level_of_keys(&keys), Feature::FileSections.level());
         let mut file: ResourceFile = serde_json::from_str(&keys.to_string()).unwrap();
         let current = [Definition::new("queue", "q", file.objects["servicebus"]["queue"][0].spec.clone())];
-        assert!(file.keep_unknown_overlays("servicebus", &current).is_empty());
+        assert!(file.keep_unknown_overlays("servicebus", &current, &AppliedSettings::default()).is_empty());
+    }
+
+    #[test]
+    fn an_object_loses_the_native_setting_whose_line_is_deleted() {
+        let file = |table: Value| -> ResourceFile {
+            let keys = json!({ "kafka": { "topic": [{ "name": "t", "phalanx": table }] } });
+            serde_json::from_str(&keys.to_string()).unwrap()
+        };
+        let first = file(json!({ "refuses_forwarded": true }));
+        let current = [Definition::new("topic", "t", first.objects["kafka"]["topic"][0].spec.clone())];
+        assert!(
+            file(json!({})).keep_unknown_overlays("kafka", &current, &AppliedSettings::of(&first)).is_empty()
+        );
     }
 
     #[test]
@@ -121,7 +141,7 @@ mod tests {
                 let text =
                     json!({ "known_level": level, "kafka": { "topic": [{ "name": "t" }] } }).to_string();
                 let mut file: ResourceFile = serde_json::from_str(&text).unwrap();
-                file.keep_unknown_overlays("kafka", &current);
+                file.keep_unknown_overlays("kafka", &current, &AppliedSettings::default());
                 assert_eq!(json!(file.objects["kafka"]["topic"][0].spec), expected);
                 file.declare_level();
                 assert_eq!(file.known_level, (level == 9).then_some(10));

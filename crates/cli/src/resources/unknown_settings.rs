@@ -13,10 +13,21 @@ use serde_json::Value;
 use super::declaration::DECLARATION;
 use super::overlays::overlay_level;
 use super::queue::DEAD_LETTER;
-use super::{ResourceFile, ResourceKind};
+use super::{AppliedSettings, ResourceFile, ResourceKind};
 
 /// The key with which a file says up to which feature level it knows the settings.
 pub const KNOWN_LEVEL: &str = "known_level";
+
+/// A setting that stays although the file omits it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct KeptSetting {
+    /// The kind of the resource or object, as plans show it.
+    pub kind: String,
+    /// The name of the resource or object.
+    pub name: String,
+    /// The key of the setting.
+    pub key: &'static str,
+}
 
 /// The newest feature level that the keys of a file show, also those with an empty value.
 pub fn level_of_keys(file: &Value) -> u32 {
@@ -53,7 +64,7 @@ fn highest(tables: &Value, level: &dyn Fn(&str, &Value) -> u32) -> u32 {
     }
 }
 
-fn level_of(kind: ResourceKind, setting: &Setting) -> u32 {
+pub(super) fn level_of(kind: ResourceKind, setting: &Setting) -> u32 {
     // Topics got this setting later than queues.
     if kind == ResourceKind::Topic && setting.key == "expires" {
         Feature::FileSections.level()
@@ -62,8 +73,10 @@ fn level_of(kind: ResourceKind, setting: &Setting) -> u32 {
     }
 }
 
-/// Whether a setting, combined with `others`, makes messages get discarded sooner.
-fn discards(setting: &Setting, others: &SettingValues) -> bool {
+/// Whether a setting that stays while the others change from `stored` to `others` makes messages get
+/// discarded sooner.
+fn discards(setting: &Setting, stored: &SettingValues, others: &SettingValues) -> bool {
+    let ttl = |settings: &SettingValues| settings.to::<QueueSettings>().ttl;
     match setting.key {
         "count_all_deliveries"
         | "dead_letter_on"
@@ -71,8 +84,8 @@ fn discards(setting: &Setting, others: &SettingValues) -> bool {
         | "compacted_bytes"
         | "message_ttl"
         | "expires" => true,
-        "ttl_retroactive" => others.get("ttl").is_some(),
-        "ready_max" | "ready_bytes_max" => {
+        "ttl_retroactive" => ttl(others).is_some_and(|new| ttl(stored).is_none_or(|old| new <= old)),
+        "ready_max" | "ready_bytes_max" | "ready_max_zero" | "ready_bytes_max_zero" => {
             others.to::<QueueSettings>().to_wire().overflow() != v1::Overflow::Reject
         }
         _ => false,
@@ -81,7 +94,8 @@ fn discards(setting: &Setting, others: &SettingValues) -> bool {
 
 /// Whether a queue belongs to SQS. Files declare those as native queues, and they may have no annotation.
 fn is_of_sqs(name: &str, settings: &SettingValues) -> bool {
-    name.ends_with(".fifo") || settings.to::<QueueSettings>().to_wire().fair_by == "sqs-tenant"
+    (name.ends_with(".fifo") && settings.get("count_all_deliveries").is_some())
+        || settings.to::<QueueSettings>().to_wire().fair_by == "sqs-tenant"
 }
 
 impl ResourceFile {
@@ -97,20 +111,21 @@ impl ResourceFile {
     }
 
     /// Copies from `current` the settings that this file cannot express. `exported` is what an export would
-    /// contain of `current`. Returns the keys and levels of the settings that are kept because the file does
-    /// not know them.
+    /// contain of `current`. Returns the settings that are kept because the file does not know them, with
+    /// their levels.
     pub fn keep_unknown(
         &mut self,
         mut current: Self,
         mut exported: Self,
         of_gateways: &BTreeSet<String>,
-    ) -> BTreeMap<&'static str, u32> {
+        applied: &AppliedSettings,
+    ) -> Vec<(KeptSetting, u32)> {
         let known_level = self.known_level.unwrap_or(1);
         let is_level_inferred = self.is_level_inferred;
         let is_export = self.is_export;
         let current = current.settings_mut();
         let exported = exported.settings_mut();
-        let mut kept = BTreeMap::new();
+        let mut kept = Vec::new();
         for (id, wanted) in self.settings_mut() {
             let Some(stored) = current.get(&id) else { continue };
             let lacks_target =
@@ -119,18 +134,22 @@ impl ResourceFile {
                 is_level_inferred && !of_gateways.contains(&id.1) && !is_of_sqs(&id.1, stored);
             for (setting, value) in stored.iter() {
                 let level = level_of(id.0, setting);
-                let is_unknown = level > known_level && !(may_know_more && discards(setting, wanted));
+                let is_unknown = level > known_level
+                    && !applied.has(id.0.noun(), &id.1, setting.key)
+                    && !(may_know_more && discards(setting, stored, wanted));
                 let is_left_out = lacks_target && setting.key == DEAD_LETTER;
                 if (is_unknown || is_left_out) && wanted.get(setting.key).is_none() {
                     wanted.set(setting.key, Some(value.clone()));
-                    kept.extend(is_unknown.then_some((setting.key, level)));
+                    let one =
+                        KeptSetting { kind: id.0.noun().to_owned(), name: id.1.clone(), key: setting.key };
+                    kept.extend(is_unknown.then_some((one, level)));
                 }
             }
         }
         kept
     }
 
-    fn settings_mut(&mut self) -> BTreeMap<(ResourceKind, String), &mut SettingValues> {
+    pub(super) fn settings_mut(&mut self) -> BTreeMap<(ResourceKind, String), &mut SettingValues> {
         let mut all = BTreeMap::new();
         for queue in &mut self.queues {
             all.insert((ResourceKind::Queue, queue.name.clone()), &mut queue.settings);

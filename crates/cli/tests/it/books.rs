@@ -40,6 +40,36 @@ async fn discards_are_a_warning_when_the_queue_is_empty_and_outlive_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_discard_that_its_queue_expects_changes_no_exit_status() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (mut cluster, shell) = start(dir.path(), 1).await;
+    for line in [
+        "queue create latest --length-max 1 --overflow drop-oldest",
+        "send latest 1",
+        "send latest 2",
+        "topic create events",
+        "subscription create events paid --pattern paid.*",
+        "send events 1",
+        "queue create jobs --annotation phalanx.expected-discards=expired,rejected",
+        "send jobs 1",
+        "receive jobs --reject",
+    ] {
+        shell.run(line).ok();
+    }
+    let line = shell.run("check queues").ok();
+    assert!(line.contains("1 over a limit") && line.contains("discarded=3"), "{line}");
+
+    shell.run("topic create unheard").ok();
+    shell.run("send unheard 1").ok();
+    shell.run("queue update latest --annotation phalanx.expected-discards=none").ok();
+    for (name, expected) in [("unheard", 1), ("latest", 1), ("jobs", 0), ("events", 0)] {
+        let (status, line) = shell.run(&format!("check queues {name}")).status_and_output();
+        assert_eq!(status, expected, "{line}");
+    }
+    cluster.stop().await.expect("a clean end");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_deletion_names_the_dead_letters_that_wait_for_a_full_target() {
     let dir = tempfile::tempdir().expect("a directory");
     let (mut cluster, shell) = start(dir.path(), 1).await;

@@ -163,6 +163,71 @@ async fn a_file_resets_only_the_settings_that_it_knows() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_deleted_line_turns_its_setting_off_whatever_else_the_file_has() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (mut cluster, shell) = start(dir.path(), 1).await;
+    for (file, line) in [
+        ("queue = [{ name = 'new' }, { name = 'old'LINE }]", "forward_to = 'new'"),
+        ("queue = [{ name = 'o.fifo'LINE }]", "ready_max = 2"),
+        ("topic = [{ name = 't', subscription = [{ name = 's'LINE }] }]", "backoff_on_expiry = true"),
+        ("policy = [{ name = 'p', pattern = 'x.*', lease = '9s'LINE }]", "delay_retroactive = true"),
+        ("namespaces = [{ namespace = 'shop', queue = [{ name = 'q'LINE }] }]", "forward_paused = true"),
+    ] {
+        shell.run_with_input("apply -f -", &file.replace("LINE", &format!(", {line}"))).ok();
+        let without = file.replace("LINE", "");
+        let plan = shell.run_with_input("apply -f -", &without).ok();
+        assert!(plan.contains(line.split(' ').next().expect("a key")), "{line}: {plan}");
+        assert!(shell.run_with_input("apply -f -", &without).ok().starts_with("0 to change"), "{line}");
+    }
+    assert_eq!(shell.json("record list"), json!([]), "nothing is left to remember");
+    cluster.stop().await.expect("it stops");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_record_of_applied_settings_keeps_its_form_and_disturbs_nothing() {
+    const STORED: &str = r#"{"policy p":["delay_retroactive"],"queue q":["forward_paused","ready_max"]}"#;
+    let dir = tempfile::tempdir().expect("a directory");
+    let (mut cluster, shell) = start(dir.path(), 1).await;
+    let stored = || shell.json("record get phalanx.apply settings")["value"].clone();
+    let file = "queue = [{ name = 'q', ready_max = 2, forward_paused = true }]\n\
+                policy = [{ name = 'p', pattern = 'x.*', delay_retroactive = true }]";
+    shell.run_with_input("apply -f - --dry-run", file).ok();
+    assert_eq!(shell.json("record list"), json!([]));
+    shell.run_with_input("apply -f -", file).ok();
+    assert_eq!(stored(), STORED);
+    assert!(!shell.run("export").err().contains("records"), "it is no record of a program");
+
+    // To a caller with narrow rights, the queues of others look deleted.
+    shell.run("queue delete q --yes").ok();
+    shell.run_with_input("apply -f -", "queue = [{ name = 'plain' }]").ok();
+    assert_eq!(stored(), STORED);
+
+    shell.run("record put phalanx.apply settings foreign").ok();
+    assert!(shell.run_with_input("apply -f -", file).err().contains("another form"));
+    assert_eq!(stored(), "foreign");
+    cluster.stop().await.expect("it stops");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_queue_that_keeps_a_setting_is_not_reported_as_declared() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (mut cluster, shell) = start(dir.path(), 1).await;
+    shell.run("queue create new").ok();
+    shell.run("queue create old --forward-to new").ok();
+    let file = "queue = [{ name = 'new' }, { name = 'old' }]";
+    let text = shell.run_with_input("apply -f -", file).ok();
+    assert_eq!(text.trim(), "0 to change, 1 as declared, 1 with settings that the file omits");
+    let plan = shell.run_with_input("apply -f - -o json", file).ok();
+    let plan: serde_json::Value = serde_json::from_str(&plan).expect("JSON");
+    assert_eq!(plan["kept"], json!([{ "kind": "queue", "name": "old", "settings": ["forward_to"] }]));
+
+    // A file adopts the setting, although it changes nothing.
+    shell.run_with_input("apply -f -", "queue = [{ name = 'old', forward_to = 'new' }]").ok();
+    assert!(shell.run_with_input("apply -f -", file).ok().contains("1 to change, 1 as declared"));
+    cluster.stop().await.expect("it stops");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_file_may_change_a_source_and_create_the_target_that_it_waits_for() {
     let dir = tempfile::tempdir().expect("a directory");
     let (mut cluster, shell) = start(dir.path(), 1).await;

@@ -29,6 +29,8 @@ pub struct Extended<T: Extensible> {
     policy_extras: Vec<ExtraQueueSettings>,
     /// The parts, if this is the info of a partitioned queue.
     pub(super) parts: Vec<PartInfo>,
+    /// See [`Self::is_ending`].
+    pub(super) is_ending: bool,
     /// What the object is, if this describes one.
     declaration: Declaration,
 }
@@ -36,7 +38,7 @@ pub struct Extended<T: Extensible> {
 /// Leaves out the declaration, because programs compare what they have read with values that they have built.
 impl<T: Extensible + PartialEq> PartialEq for Extended<T> {
     fn eq(&self, other: &Self) -> bool {
-        let Self { base, extra, policy_extras, parts, declaration: _ } = self;
+        let Self { base, extra, policy_extras, parts, is_ending: _, declaration: _ } = self;
         *base == other.base
             && *extra == other.extra
             && *policy_extras == other.policy_extras
@@ -94,6 +96,7 @@ impl<T: Extensible> Extended<T> {
             extra,
             policy_extras: Vec::new(),
             parts: Vec::new(),
+            is_ending: false,
             declaration: Declaration::default(),
         }
     }
@@ -105,6 +108,7 @@ impl<T: Extensible> Extended<T> {
             extra: self.extra,
             policy_extras: self.policy_extras,
             parts: Vec::new(),
+            is_ending: false,
             declaration: self.declaration,
         }
     }
@@ -145,6 +149,14 @@ impl Extended<QueueInfo> {
         &self.parts
     }
 
+    /// Returns whether the last consumers of an `auto_delete` queue have lost their streams, so that it is
+    /// deleted unless one reconnects or it is [created again](Admin::redeclare_queue). It is always `false`
+    /// below feature level 11.
+    #[must_use]
+    pub fn is_ending(&self) -> bool {
+        self.is_ending
+    }
+
     /// Returns the queue's definition, including its extra settings.
     #[must_use]
     pub fn queue(&self) -> Extended<Queue> {
@@ -154,6 +166,7 @@ impl Extended<QueueInfo> {
             extra: self.extra.clone(),
             policy_extras,
             parts: Vec::new(),
+            is_ending: false,
             declaration: self.declaration.clone(),
         }
     }

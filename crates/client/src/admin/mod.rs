@@ -65,7 +65,7 @@ pub use settings::{
     SubscriptionSettings, TopicSettings,
 };
 pub use standalone::{StandaloneSubscription, SubscriptionStart, TopicName};
-pub use standby::{PromoteMode, PromotedGroup, Promotion, StandbyNode, Standbys};
+pub use standby::{FirstRegion, PromoteMode, PromotedGroup, Promotion, StandbyNode, Standbys};
 pub use stats::{Books, BooksPage, BooksQuery, EndCount};
 pub use stats::{
     History, HistorySample, QueueCondition, QueueFilter, QueueOrder, QueueStats, QueueStatsPage,

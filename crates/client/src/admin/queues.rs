@@ -1,5 +1,6 @@
 //! Creates, updates, lists and deletes queues.
 
+use phalanx_levels::Feature;
 use phalanx_proto::v1;
 
 use super::annotations::annotations_to_wire;
@@ -135,8 +136,29 @@ impl Admin {
     /// # Errors
     /// Returns [`Error::QueueNotFound`] if the queue does not exist.
     pub async fn delete_queue(&self, name: &str) -> Result<(), Error> {
+        self.delete_queue_if(name, false, false).await
+    }
+
+    /// Deletes a queue like [`Self::delete_queue`], but only if it has no messages besides those in flight
+    /// (`is_empty`), or no consumer (`is_unused`). No send or consumer comes between the check and the
+    /// deletion. A condition requires feature level 11, and a queue that is not partitioned.
+    ///
+    /// # Errors
+    /// Returns [`Error::VersionMismatch`] if a condition does not hold, and [`Error::QueueNotFound`] if the
+    /// queue does not exist.
+    pub async fn delete_queue_if(&self, name: &str, is_empty: bool, is_unused: bool) -> Result<(), Error> {
         let uid = self.resource_version(QUEUE, name).await?.uid;
-        let request = v1::DeleteQueueRequest { namespace: self.namespace(), name: name.to_owned(), uid };
+        if is_empty || is_unused {
+            let key = self.client.key(name);
+            self.client.shared.require_level(&key, Feature::Redeclarations, "a conditional deletion").await?;
+        }
+        let request = v1::DeleteQueueRequest {
+            namespace: self.namespace(),
+            name: name.to_owned(),
+            uid,
+            if_empty: is_empty,
+            if_unused: is_unused,
+        };
         self.client
             .shared
             .call(self.to_any_node(Idempotency::Idempotent), |target, _| {
@@ -145,6 +167,33 @@ impl Admin {
             })
             .await?;
         Ok(())
+    }
+
+    /// Does to a queue what creating it again would do, without comparing its settings: if it
+    /// [is ending](Extended::is_ending), it stays until it has had another consumer. Requires feature level
+    /// 11.
+    ///
+    /// # Errors
+    /// Returns [`Error::QueueNotFound`] if the queue has already ended.
+    pub async fn redeclare_queue(&self, queue: &Queue) -> Result<(), Error> {
+        let key = self.client.key(&queue.name);
+        self.client.shared.require_level(&key, Feature::Redeclarations, "a redeclaration").await?;
+        let request = v1::CreateQueueRequest {
+            namespace: self.namespace(),
+            name: queue.name.clone(),
+            // The audit log then counts it among the calls about temporary queues.
+            settings: Some(v1::QueueSettings {
+                auto_delete: queue.settings.auto_delete,
+                ..Default::default()
+            }),
+            redeclared_uid: queue.uid,
+            ..Default::default()
+        };
+        let call = self.client.shared.call(self.to_any_node(Idempotency::Idempotent), |target, _| {
+            let request = request.clone();
+            async move { queues_client(&target).create_queue(request).await }
+        });
+        call.await.map(drop)
     }
 
     /// Returns the settings, counts and consumers of a queue. The read is linearizable.
@@ -270,7 +319,9 @@ impl ExtendedAdmin<'_> {
             })
             .await?;
         let parts = std::mem::take(&mut info.parts);
+        let is_ending = info.is_ending;
         let mut info = QueueInfo::from_wire(info);
+        info.is_ending = is_ending;
         info.parts = parts.into_iter().map(PartInfo::from_wire).collect();
         Ok(info)
     }

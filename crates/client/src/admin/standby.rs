@@ -6,6 +6,7 @@ use phalanx_proto::v1::standby_client::StandbyClient;
 use phalanx_proto::{STANDBY_RECORD_KIND, v1};
 
 use super::Admin;
+use super::replace::unsupported;
 use super::types::system_time;
 use crate::Id;
 use crate::call::Idempotency;
@@ -46,8 +47,20 @@ pub enum PromoteMode {
     DryRun,
     /// Promotes unless there are [objections](Promotion::objections).
     Checked,
-    /// Promotes despite any objections.
+    /// Promotes despite objections, except that the first region serves: see [`FirstRegion`].
     Forced,
+}
+
+/// What a promotion does to the first region.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum FirstRegion {
+    /// The promotion is rejected while the region serves. If the region comes back later, it is stopped.
+    Lost,
+    /// The region is stopped permanently, even if it serves.
+    Stop,
+    /// The promotion is a rehearsal, which never stops the region. Both clusters deliver the same messages.
+    Keep,
 }
 
 /// The progress or the result of a promotion.
@@ -59,14 +72,18 @@ pub struct Promotion {
     pub waits_for: Option<String>,
     /// The id of the new cluster, once it exists.
     pub cluster_id: Option<Id>,
-    /// The id of the cluster that the standby region followed.
+    /// The id of the cluster that the standby region followed. `None` in a rehearsal.
     pub former_cluster_id: Option<Id>,
     /// The state of the catalog and of each shard.
     pub groups: Vec<PromotedGroup>,
     /// The standbys that do not take part. They must join with an empty data directory.
     pub absent_nodes: Vec<u64>,
-    /// The reasons why a promotion would have to be forced. Only a dry run reports them.
+    /// The reasons why a promotion would be rejected. Only a dry run reports them.
     pub objections: Vec<String>,
+    /// Whether the first objection is that the first region serves. Force overrides only the others.
+    pub needs_consent: bool,
+    /// Whether the promotion leaves the first region running.
+    pub is_rehearsal: bool,
 }
 
 /// The data that a promoted Raft group may have lost.
@@ -123,8 +140,30 @@ impl Admin {
     /// # Errors
     /// Returns [`Error::Invalid`] if the node is not a standby, or if the promotion is rejected.
     pub async fn promote(&self, mode: PromoteMode) -> Result<Promotion, Error> {
-        let request =
-            v1::PromoteRequest { dry_run: mode == PromoteMode::DryRun, force: mode == PromoteMode::Forced };
+        self.promote_with(mode, FirstRegion::Lost).await
+    }
+
+    /// Like [`Self::promote`], with a choice of what becomes of the first region.
+    ///
+    /// # Errors
+    /// Also returns an [unsupported](Error::is_unsupported) error if the node is too old for a rehearsal.
+    pub async fn promote_with(&self, mode: PromoteMode, first: FirstRegion) -> Result<Promotion, Error> {
+        let request = v1::PromoteRequest {
+            dry_run: mode == PromoteMode::DryRun,
+            force: mode == PromoteMode::Forced,
+            stop_first_region: first == FirstRegion::Stop,
+            rehearsal: first == FirstRegion::Keep,
+        };
+        // An older node would ignore the field, and stop the first region.
+        if request.rehearsal
+            && !self.call_promote(v1::PromoteRequest { dry_run: true, ..request }).await?.is_rehearsal
+        {
+            return Err(unsupported("this standby runs a version that cannot rehearse a promotion"));
+        }
+        self.call_promote(request).await
+    }
+
+    async fn call_promote(&self, request: v1::PromoteRequest) -> Result<Promotion, Error> {
         let call =
             self.client.shared.call(self.to_any_node(Idempotency::Idempotent), |target, _| async move {
                 let client = StandbyClient::new(target.channel.clone());
@@ -146,6 +185,8 @@ impl Admin {
             groups: response.groups.into_iter().map(group).collect(),
             absent_nodes: response.absent_nodes,
             objections: response.objections,
+            needs_consent: response.needs_consent,
+            is_rehearsal: response.is_rehearsal,
         })
     }
 

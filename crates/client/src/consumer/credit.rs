@@ -21,6 +21,8 @@ pub(super) struct CreditState {
     awaits_drained: bool,
     /// Whether deliveries may be in transit.
     is_flowing: bool,
+    /// Whether the stream has reconnected and not named its credit yet. The queue waits for that, even for 0.
+    is_unnamed: bool,
 }
 
 /// The progress of a drain that the application has requested.
@@ -66,12 +68,13 @@ impl CreditState {
     pub(super) fn to_send(&self, must_stop: bool) -> Option<v1::Credit> {
         let until = self.received + if must_stop { 0 } else { self.left };
         let drain = self.drain == DrainState::Wanted || must_stop;
-        let is_news = drain || until != self.until.max(self.received);
+        let is_news = drain || self.is_unnamed || until != self.until.max(self.received);
         (is_news && !self.awaits_drained).then_some(v1::Credit { until, drain })
     }
 
     pub(super) fn sent(&mut self, credit: v1::Credit) {
         self.until = credit.until;
+        self.is_unnamed = false;
         self.awaits_drained = credit.drain;
         self.is_flowing = true;
         if self.drain == DrainState::Wanted && credit.until > self.received {
@@ -98,7 +101,7 @@ impl CreditState {
     /// transit.
     pub(super) fn restart(&mut self) {
         let drain = if self.drain == DrainState::None { DrainState::None } else { DrainState::Wanted };
-        *self = Self { left: self.left, drain, is_flowing: true, ..Self::default() };
+        *self = Self { left: self.left, drain, is_flowing: true, is_unnamed: true, ..Self::default() };
     }
 
     /// Whether the server may deliver more.
@@ -145,6 +148,15 @@ mod tests {
         assert!(!state.finish_drain());
         deliver(&mut state, 1, true);
         assert!(state.finish_drain());
+        assert_eq!(send(&mut state), None);
+    }
+
+    #[test]
+    fn a_new_stream_says_once_that_it_has_no_credit() {
+        let mut state = CreditState::default();
+        assert_eq!(send(&mut state), None);
+        state.restart();
+        assert_eq!(send(&mut state), Some((0, false)));
         assert_eq!(send(&mut state), None);
     }
 

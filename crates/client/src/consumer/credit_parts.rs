@@ -21,6 +21,8 @@ use crate::parts::Pace;
 
 /// Maximum timeout of a pull. A part whose pull timed out gets twice the time for its next one.
 const PULL_WAIT_MAX: Duration = Duration::from_secs(8);
+/// Timeout of a pull that fetches rewound deliveries again. It covers a move or an election.
+const REWIND_WAIT: Duration = Duration::from_secs(4);
 
 /// The implementation of [`EncodedStream`](super::EncodedStream) for a partitioned queue. The methods are
 /// documented there.
@@ -33,6 +35,8 @@ pub(super) struct PartStreams {
     /// The remaining credit: how many more messages the application may be given.
     credit: u32,
     is_draining: bool,
+    /// The index of the part whose stream broke last.
+    interrupted: Option<usize>,
 }
 
 struct PartStream {
@@ -74,6 +78,7 @@ impl PartStreams {
             probes: JoinSet::new(),
             credit: 0,
             is_draining: false,
+            interrupted: None,
         }
     }
 
@@ -123,6 +128,10 @@ impl PartStreams {
                     return Ok(StreamEvent::Deliveries(messages));
                 }
                 Event::Stream(index, StreamEvent::Drained) => self.end_pull(index),
+                Event::Stream(index, StreamEvent::Interrupted) => {
+                    self.interrupted = Some(index);
+                    return Ok(StreamEvent::Interrupted);
+                }
                 Event::Stream(_, event) => return Ok(event),
                 Event::Offer(index, pace) => {
                     self.parts[index].pace = pace;
@@ -148,8 +157,31 @@ impl PartStreams {
     }
 
     pub(super) fn stream_of(&mut self, token: u64) -> &mut QueueStream {
-        let number = phalanx_proto::parts::of_token(token, self.parts.len() as u32);
-        &mut self.parts[number as usize - 1].stream
+        let index = self.index_of(token);
+        &mut self.parts[index].stream
+    }
+
+    pub(super) fn is_from_interrupted(&self, token: u64) -> bool {
+        self.interrupted == Some(self.index_of(token))
+    }
+
+    /// Rewinds a part over `count` deliveries, and lends it their credit. Its next stream resends them at
+    /// once, and it would release those for which it has no credit.
+    pub(super) fn rewind(&mut self, first_token: u64, last_token: u64, count: u32) -> bool {
+        let index = self.index_of(first_token);
+        let part = &mut self.parts[index];
+        if !part.stream.rewind(first_token, last_token) {
+            return false;
+        }
+        let asked = part.pull.map_or(0, |pull| pull.asked - pull.got).saturating_add(count);
+        part.start_pull(asked, REWIND_WAIT);
+        self.waiting_for_credit.retain(|waiting| *waiting != index);
+        self.credit = self.credit.saturating_add(count);
+        true
+    }
+
+    pub(super) fn is_attached(&self) -> bool {
+        self.parts.iter().all(|part| part.stream.core.is_attached())
     }
 
     pub(super) fn is_settled(&self) -> bool {
@@ -171,6 +203,10 @@ impl PartStreams {
         })
     }
 
+    fn index_of(&self, token: u64) -> usize {
+        phalanx_proto::parts::of_token(token, self.parts.len() as u32) as usize - 1
+    }
+
     /// The credit that outstanding pulls have not used yet.
     fn lent(&self) -> u32 {
         self.parts.iter().filter_map(|part| part.pull).map(|pull| pull.asked - pull.got).sum()
@@ -183,9 +219,7 @@ impl PartStreams {
         {
             let part = &mut self.parts[index];
             let asked = free.min(part.pace.wanted);
-            part.stream.set_credit(asked);
-            part.stream.drain();
-            part.pull = Some(Pull { asked, got: 0, overdue_at: Instant::now() + part.pull_wait });
+            part.start_pull(asked, part.pull_wait);
             free -= asked;
         }
     }
@@ -230,6 +264,12 @@ impl PartStreams {
 }
 
 impl PartStream {
+    fn start_pull(&mut self, asked: u32, wait: Duration) {
+        self.stream.set_credit(asked);
+        self.stream.drain();
+        self.pull = Some(Pull { asked, got: 0, overdue_at: Instant::now() + wait });
+    }
+
     fn take_credit_back(&mut self) {
         self.pull = None;
         self.stream.set_credit(0);

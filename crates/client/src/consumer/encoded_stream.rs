@@ -198,6 +198,34 @@ impl EncodedStream {
         stream.rewind(first_token, last_token)
     }
 
+    /// Like [`rewind`](Self::rewind), but also for a partitioned queue. `unused_tokens` are the latest
+    /// deliveries in the order of their arrival. Returns the tokens of those that it has rewound, in
+    /// increasing order, or `None` if it cannot rewind.
+    ///
+    /// Of a partitioned queue it rewinds only the interrupted part, and adds their number to the credit.
+    #[must_use]
+    pub fn rewind_unused(&mut self, unused_tokens: impl IntoIterator<Item = u64>) -> Option<Vec<u64>> {
+        let mut tokens = Vec::from_iter(unused_tokens);
+        if let Streams::Parts(parts) = &self.streams {
+            tokens.retain(|token| parts.is_from_interrupted(*token));
+        }
+        let (Some(&first), Some(&last)) = (tokens.first(), tokens.last()) else { return Some(tokens) };
+        let is_rewound = match &mut self.streams {
+            Streams::Queue(stream) => stream.rewind(first, last),
+            Streams::Parts(parts) => parts.rewind(first, last, tokens.len() as u32),
+        };
+        is_rewound.then_some(tokens)
+    }
+
+    /// Returns `false` while the stream, or that of any part, is reconnecting.
+    #[must_use]
+    pub fn is_attached(&self) -> bool {
+        match &self.streams {
+            Streams::Queue(stream) => stream.core.is_attached(),
+            Streams::Parts(parts) => parts.is_attached(),
+        }
+    }
+
     /// Returns `true` if the server has applied all settles and stops.
     #[must_use]
     pub fn is_settled(&self) -> bool {

@@ -196,6 +196,10 @@ impl StreamCore {
         }
     }
 
+    pub(super) fn is_attached(&self) -> bool {
+        matches!(self.connection, Connection::Attached(_))
+    }
+
     pub(super) fn has_ended(&self) -> bool {
         matches!(self.connection, Connection::Ended(_))
     }

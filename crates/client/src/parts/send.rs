@@ -85,8 +85,9 @@ impl Client {
         }
         let receipts = all_changed(join_all(sends).await)?;
         let queue_uid = receipts[0].queue_uid;
+        let is_repeated = receipts.iter().any(|one| one.is_repeated);
         let sent = in_order(by_part.into_values().flatten(), receipts.into_iter().flat_map(|one| one.sent));
-        Ok(SendReceipt { sent, queue_uid })
+        Ok(SendReceipt { sent, queue_uid, is_repeated })
     }
 }
 

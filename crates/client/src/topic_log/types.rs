@@ -213,8 +213,8 @@ pub struct LogBounds {
     pub end_offset: u64,
     /// The offset of the first open transaction, or `end_offset` if there is none.
     pub stable_offset: u64,
-    /// The offset from which the log holds only markers and aborted messages. Only
-    /// [`TopicLog::bounds`](crate::TopicLog::bounds) sets it, and only if the log ends with such messages.
+    /// The offset from which the log holds only markers, aborted messages and skipped offsets. Only
+    /// [`TopicLog::bounds`](crate::TopicLog::bounds) sets it, and only if the log ends with these.
     pub hidden_from: Option<u64>,
 }
 

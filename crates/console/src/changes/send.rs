@@ -6,6 +6,7 @@ use bytes::Bytes;
 use maud::html;
 use phalanx_client::{AccessAction, Id, Message, Peeked};
 use phalanx_gateway::RESERVED_PREFIX;
+use ring::digest::{Context, SHA256};
 
 use super::{Confirmation, Done, seen_field, text_area, text_field};
 use crate::html::text::{excerpt, thousands};
@@ -169,8 +170,19 @@ fn other_target<'a>(request: &'a PageRequest, offered: &str) -> Option<&'a str> 
     Some(request.params.typed("to")).filter(|to| !to.is_empty() && *to != offered)
 }
 
+/// The id by which a form that is submitted twice sends once. A person can go back and change the form, which
+/// keeps its hidden id, so the result also depends on the fields.
 fn request_id(request: &PageRequest) -> PageResult<Id> {
-    request.params.text("request-id").parse().map_err(|_| PageError::Input("The form is not whole.".into()))
+    let of_form = request.params.text("request-id").parse::<Id>();
+    let of_form = of_form.map_err(|_| PageError::Input("The form is not whole.".into()))?;
+    let mut hash = Context::new(&SHA256);
+    hash.update(&of_form.to_u128().to_be_bytes());
+    for field in ["body", "key", "routing-key", "content-type", "headers", "open"] {
+        let value = request.params.get(field).unwrap_or_default();
+        hash.update(&(value.len() as u64).to_be_bytes());
+        hash.update(value.as_bytes());
+    }
+    Ok(Id::from_u128(u128::from_be_bytes(*hash.finish().as_ref().first_chunk().expect("it has 32 bytes"))))
 }
 
 fn check_not_internal(target: &str) -> PageResult<()> {

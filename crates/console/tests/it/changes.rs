@@ -102,6 +102,15 @@ async fn a_message_whose_form_is_sent_twice_is_stored_once() {
 }
 
 #[tokio::test]
+async fn a_form_that_is_changed_and_sent_again_stores_another_message() {
+    let visitor = Visitor::start().await;
+    visitor.queue("orders", QueueSettings::default(), []).await;
+    let form = visitor.get("send?name=orders").await;
+    visitor.submit(&form, &[("body", "one")]).await.assert_says(OK, "as number 1");
+    visitor.submit(&form, &[("body", "two")]).await.assert_says(OK, "as number 2");
+}
+
+#[tokio::test]
 async fn an_edited_dead_letter_goes_back_in_place_of_the_old_one() {
     let visitor = Visitor::start().await;
     visitor

@@ -155,7 +155,7 @@ pub static SETTINGS: &[Setting] = &[
         label: "Delete when unused for",
         category: Category::Lifetime,
         unset: "never",
-        min: Some(SECOND_MS),
+        min: Some(1),
         max: Some(365 * DAY_MS),
         help: "Delete the queue or subscription automatically once it has had no consumer and no receive for \
             this long, such as 10m; 0 for never [default: {default}]",

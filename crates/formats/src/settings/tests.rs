@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use phalanx_client::{QueueSettings, SubscriptionSettings, TopicSettings};
 use phalanx_state_machine::command::{self as stored, QueueKind, SETTING_RULES, SettingRule, SettingScope};
-use phalanx_state_machine::limits::{DELIVERIES_DEFAULT, EXPIRES_MIN_MS};
+use phalanx_state_machine::limits::DELIVERIES_DEFAULT;
 use prost::Message as _;
 
 use super::*;
@@ -84,7 +84,6 @@ fn limits_levels_and_holders_are_those_of_the_state_machine() {
         let in_table = [setting.queue.is_some(), setting.subscription.is_some(), setting.topic.is_some()];
         assert_eq!(in_table, holders, "{setting:?}");
     }
-    assert_eq!(setting("expires").min, Some(EXPIRES_MIN_MS));
 }
 
 #[test]

@@ -31,6 +31,10 @@ impl DiscardSurvey {
             Ok(page) => {
                 self.is_partial |= !page.missing_shards.is_empty();
                 self.is_partial |= page.other_namespaces.len() >= ROWS_MAX as usize;
+                // Busy queues with expected discards can crowd the one that matters out of the page.
+                let listed: u64 = page.books.iter().map(alarming_count).sum();
+                self.is_partial |=
+                    page.matching > page.books.len() as u64 && alarming_count(&page.totals) > listed;
                 self.omitted += page.matching.saturating_sub(page.books.len() as u64);
                 self.rows.extend(page.books.into_iter().map(|books| (namespace.to_owned(), books)));
                 self.rows
@@ -92,15 +96,18 @@ async fn list_discards(admin: &Admin, with_other_namespaces: bool) -> Result<Boo
     admin.list_books(&query).await
 }
 
-/// Whether messages were discarded recently, and not on request. The alert `PhalanxMessagesDiscarded` uses
-/// the same rule. Programs routinely purge and delete their temporary queues, so that is shown without a
-/// warning.
+/// Whether messages were discarded recently although their queue does not expect that. The alert
+/// `PhalanxMessagesDiscarded` uses the same rule. Older nodes report nothing as expected, not even a purge.
 #[must_use]
 pub fn is_alarming(end: &EndCount) -> bool {
     use EndReason::{Deleted, Purged, QueueDeleted, Skipped};
-    end.recent > 0
+    end.recent > end.recent_expected
         && end.reason.is_discard()
         && !matches!(end.reason, Purged | Deleted | QueueDeleted | Skipped)
+}
+
+fn alarming_count(books: &Books) -> u64 {
+    books.ends.iter().filter(|end| is_alarming(end)).map(|end| end.recent - end.recent_expected).sum()
 }
 
 /// When a message was last discarded.
@@ -118,6 +125,17 @@ mod tests {
         survey.add("quiet", Ok(BooksPage::default()));
         survey.add("shop", page);
         survey.headline()
+    }
+
+    #[test]
+    fn an_unexpected_discard_beyond_the_page_makes_the_survey_partial() {
+        for recent_expected in [0, 1] {
+            let mut end = EndCount::default();
+            (end.reason, end.recent, end.recent_expected) = (EndReason::Expired, 1, recent_expected);
+            let mut page = BooksPage::default();
+            (page.matching, page.totals.ends) = (1, vec![end]);
+            assert_eq!(headline(Ok(page)).contains("unknown"), recent_expected == 0);
+        }
     }
 
     #[test]

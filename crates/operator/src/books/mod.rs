@@ -120,6 +120,7 @@ fn add(sum: &mut Books, books: &Books) {
                 let known = &mut sum.ends[index];
                 known.count += end.count;
                 known.recent += end.recent;
+                known.recent_expected += end.recent_expected;
                 known.per_second += end.per_second;
                 known.last_at = known.last_at.max(end.last_at);
             }

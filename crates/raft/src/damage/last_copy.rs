@@ -207,6 +207,9 @@ fn replacement(checkpoint: &ReplicaCheckpoint, key: &[u8], mode: SalvageMode) ->
     let next_key = checkpoint.scrub(Some(key), 1)?.last_key.filter(|next| rows::is_same_table(key, next));
     let next_page = next_key.and_then(|next| rows::parse_page_key(&next));
     let end = next_page.map_or(queue.next_sequence, |(_, next_first)| next_first);
+    // No message had a sequence that the topic has skipped.
+    let end =
+        queue.gaps.iter().map(|gap| gap.sequence_start).filter(|start| *start > first).fold(end, u64::min);
     Ok(replacement_page(first, end, &remains.bytes))
 }
 

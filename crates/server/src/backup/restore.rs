@@ -11,9 +11,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures::TryStreamExt as _;
 use phalanx_backup::{Begin, Frame, Reader, Row};
+use phalanx_levels::Feature;
 use phalanx_proto::v1;
 use phalanx_state_machine::catalog::Catalog;
 use phalanx_state_machine::command::{BeginRestore, CommandKind, Restore, RestoreNext, RestoredRow};
+use phalanx_state_machine::history_gap::HistoryGap;
 use phalanx_state_machine::ids::{QueueUid, RaftGroupId};
 use phalanx_state_machine::machine::LoadError;
 use phalanx_state_machine::restore::{Translator, restored_shard};
@@ -54,7 +56,7 @@ pub(crate) async fn restore(
         Err(error) => Err(error),
     };
     let outcome = match outcome {
-        Ok(()) => match progress.catalog.add(progress.after, &progress.lineage).await {
+        Ok(()) => match progress.catalog.add(progress.after, &progress.lineage, progress.gap).await {
             // The catalog may have added the queues, in which case the restore must not be aborted.
             Err(error) if status::has_reason(&error, Reason::OutcomeUnknown) => return Err(error),
             outcome => outcome,
@@ -117,6 +119,12 @@ struct RestoreProgress<'a> {
     /// Queues that go to a different shard than the other queues of their former shard.
     displaced: BTreeMap<QueueUid, RaftGroupId>,
     lineage: RestoredLineage,
+    /// When the backup was begun, wall-clock time.
+    begun_ms: u64,
+    /// The time since the newest entry of any shard in the backup, ms.
+    entry_age_ms: Option<u64>,
+    /// The history that is lost. It is known once all rows have come.
+    gap: Option<HistoryGap>,
 }
 
 pub(super) fn unreadable(LoadError(why): LoadError) -> Status {
@@ -146,6 +154,9 @@ impl<'a> RestoreProgress<'a> {
             catalog: RestoredCatalog::new(state, without_access),
             displaced: BTreeMap::new(),
             lineage: RestoredLineage::new(&state.cluster().to_bytes(), &begin.cluster, after),
+            begun_ms: begin.begun_ms,
+            entry_age_ms: None,
+            gap: None,
         })
     }
 
@@ -177,6 +188,10 @@ impl<'a> RestoreProgress<'a> {
                         self.add_row(usual, row).await?;
                     }
                 }
+            }
+            Frame::GroupEnd(_) if self.group != CATALOG => {
+                self.entry_age_ms =
+                    self.entry_age_ms.into_iter().chain([self.translator.shard_age_ms()]).min();
             }
             Frame::Begin(_) | Frame::GroupEnd(_) | Frame::End(_) => {}
         }
@@ -217,6 +232,7 @@ impl<'a> RestoreProgress<'a> {
             next: next.into(),
             dropped,
             by_wall_clock: self.state.catalog().clock.wall_clock().is_known(),
+            gap_ms: self.gap.map_or(0, |gap| gap.span_ms),
         };
         run_with_retry(self.state, group, CommandKind::Restore(restore)).await.map(drop)
     }
@@ -225,6 +241,7 @@ impl<'a> RestoreProgress<'a> {
     /// made, and are dropped.
     async fn complete(&mut self) -> Result<(), Status> {
         let named = self.catalog.check()?;
+        self.gap = Feature::HistoryGaps.is_in(feature_level(self.state)).then(|| self.measure_gap());
         let groups: Vec<RaftGroupId> = self.targets.keys().copied().collect();
         for group in groups {
             let queues = self.targets.get(&group).map(|target| &target.queues);
@@ -234,6 +251,14 @@ impl<'a> RestoreProgress<'a> {
             self.send_rows(group, RestoreNext::Complete, dropped).await?;
         }
         Ok(())
+    }
+
+    fn measure_gap(&self) -> HistoryGap {
+        let (now_ms, wall) = self.state.catalog().clock.now();
+        let now_ms = wall.wall_ms(now_ms);
+        // A forced recovery writes its backup from disks that may have stopped long before.
+        let age_ms = now_ms.saturating_sub(self.begun_ms).max(self.entry_age_ms.unwrap_or(0));
+        HistoryGap::new(self.catalog.earlier_gap, age_ms, now_ms)
     }
 
     /// Aborts the restore, and tells the shards to delete its rows. Unreachable shards do so when the next

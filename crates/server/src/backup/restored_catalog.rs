@@ -9,6 +9,7 @@ use phalanx_proto::v1;
 use phalanx_state_machine::catalog::records::RecordRow;
 use phalanx_state_machine::catalog::{Catalog, QueueEntry};
 use phalanx_state_machine::command::{Access, CommandKind, NameRestored, PutPolicy, QueueKind};
+use phalanx_state_machine::history_gap::HistoryGap;
 use phalanx_state_machine::ids::{QueueUid, RaftGroupId};
 use phalanx_state_machine::limits::{
     GATEWAY_PREFIX, RECORD_BYTES_PER_NAMESPACE_MAX, RECORDS_PER_NAMESPACE_MAX,
@@ -28,7 +29,7 @@ use crate::status;
 /// The catalog adds everything atomically in one command, unless the rows exceed this size or that of a log
 /// entry.
 const COMMAND_BYTES_MAX: usize = 16 * 1024 * 1024;
-/// An upper bound on the changes of records that a cluster makes after its last backup.
+/// The record versions that a restore skips in addition to those of its gap.
 const RECORD_CHANGES_SINCE_BACKUP_MAX: u64 = 1 << 32;
 
 pub(super) struct RestoredCatalog<'a> {
@@ -42,6 +43,8 @@ pub(super) struct RestoredCatalog<'a> {
     record_version: u64,
     /// The backup was made at feature level 9.
     is_of_level_9: bool,
+    /// The last gap of the backup's cluster.
+    pub(super) earlier_gap: Option<HistoryGap>,
 }
 
 impl<'a> RestoredCatalog<'a> {
@@ -55,6 +58,7 @@ impl<'a> RestoredCatalog<'a> {
             records: Vec::new(),
             record_version: 0,
             is_of_level_9: false,
+            earlier_gap: None,
         }
     }
 
@@ -74,6 +78,7 @@ impl<'a> RestoredCatalog<'a> {
             self.access.extend(translator.access(key, value).map_err(unreadable)?);
         }
         self.is_of_level_9 |= Catalog::is_header_of_level_9(key, value);
+        self.earlier_gap = self.earlier_gap.or_else(|| Catalog::history_gap_in(key, value));
         if let Some((version, record)) = RecordRow::from_checkpoint(key, value).map_err(unreadable)? {
             self.record_version = self.record_version.max(version);
             self.records.extend((!record.is_deleted).then_some(record));
@@ -125,6 +130,7 @@ impl<'a> RestoredCatalog<'a> {
         &mut self,
         uids_above: QueueUid,
         lineage: &RestoredLineage,
+        gap: Option<HistoryGap>,
     ) -> Result<v1::RestoreBackupResponse, Status> {
         let response = self.response();
         // A running gateway starts to process its queues as soon as they are in the catalog, so everything
@@ -158,6 +164,7 @@ impl<'a> RestoredCatalog<'a> {
                 entries: room.take(&mut entries).to_vec(),
                 is_last: !room.is_full(),
                 record_versions_through,
+                gap,
             };
             match run_with_retry(self.state, CATALOG, CommandKind::NameRestored(named)).await {
                 Err(error) if status::is_transient(&error) => {

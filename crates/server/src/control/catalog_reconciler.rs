@@ -247,7 +247,8 @@ async fn apply_row(state: &NodeState, entry: &QueueEntry) -> Result<(), Status> 
         for arrival in &entry.arrivals {
             queue_drop::tell_source(state, entry, *arrival).boxed().await?;
         }
-        run_on_shard(state, entry.group, CommandKind::PutQueue(put_of(entry))).await?;
+        let put = PutQueue { gap_ms: gap_of_new_queue(state), ..put_of(entry) };
+        run_on_shard(state, entry.group, CommandKind::PutQueue(put)).await?;
         if entry.settings.topic_deleted {
             queue_drop::close_log(state, entry).boxed().await?;
         }
@@ -277,7 +278,15 @@ pub(crate) fn put_of(entry: &QueueEntry) -> PutQueue {
         source: entry.source.clone(),
         start: entry.start.clone(),
         declared_traits: entry.declaration.as_ref().map(|declaration| declaration.trait_bits),
+        gap_ms: 0,
     }
+}
+
+/// See [`PutQueue::gap_ms`].
+fn gap_of_new_queue(state: &NodeState) -> u64 {
+    let gap = state.catalog().group.read(|machine| machine.catalog_state()?.history_gap());
+    let (now_ms, wall) = state.catalog().clock.now();
+    gap.map_or(0, |gap| gap.span_of_new_queue(wall.wall_ms(now_ms)))
 }
 
 async fn run_on_shard(state: &NodeState, group: RaftGroupId, kind: CommandKind) -> Result<(), Status> {

@@ -7,7 +7,7 @@ use phalanx_state_machine::ids::RaftGroupId;
 use tokio::task::JoinSet;
 
 use crate::control::replica_manager::ReplicaManager;
-use crate::leader_tasks::{deleted_sources, due_messages, outbox, queue_tasks};
+use crate::leader_tasks::{absent_consumers, deleted_sources, due_messages, outbox, queue_tasks};
 use crate::replica::{Replica, leader_loop};
 use crate::routing::node_state::NodeState;
 
@@ -17,6 +17,7 @@ pub fn run(state: Arc<NodeState>, replica: Arc<Replica>) -> BoxFuture<'static, (
         let mut tasks = JoinSet::new();
         tasks.spawn(queue_tasks::run(Arc::clone(&state), Arc::clone(&replica)));
         tasks.spawn(due_messages::run(Arc::clone(&state), Arc::clone(&replica)));
+        tasks.spawn(absent_consumers::run(Arc::clone(&state), Arc::clone(&replica)));
         tasks.spawn(outbox::run(Arc::clone(&state), Arc::clone(&replica)));
         tasks.spawn(deleted_sources::run(Arc::clone(&state), Arc::clone(&replica)));
         tasks.spawn(leader_loop::run(replica, Arc::clone(&state.dispatcher), state.stop.clone()));

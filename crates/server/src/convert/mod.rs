@@ -204,6 +204,7 @@ pub fn queue_info_to_proto(
         dropped_total: info.dropped_total,
         last_consumer: None,
         last_consumer_left_ms: 0,
+        is_ending: false,
         parts: Vec::new(),
         parked: info.parked_count,
         leaving: info.leaving_count,

@@ -82,6 +82,15 @@ mod tests {
 
     const LEVEL_9: &[u8] =
         b"PHXS\x01\xc2\x22\xc2\xe1\x0a\x03\x1a\x01\x04\x12\x02\x08\x01\x1a\x03\x12\x01\x09";
+    const REHEARSAL: &[u8] = b"PHXS\x01\x9c\xa5\xf9\xf4\x12\x02\x10\x01";
+
+    #[test]
+    fn a_stored_rehearsal_stays_a_rehearsal() {
+        let record = decode(REHEARSAL).unwrap();
+        assert_eq!(encode(&record), REHEARSAL);
+        assert!(record.order.unwrap().is_rehearsal);
+        assert!(!decode(LEVEL_9).unwrap().order.unwrap().is_rehearsal);
+    }
 
     #[test]
     fn the_file_of_feature_level_9_stays_readable_and_every_flipped_bit_is_detected() {

@@ -5,12 +5,12 @@ use std::sync::{Arc, OnceLock};
 use futures::StreamExt as _;
 use phalanx_proto::raft::v1::node_server::Node;
 use phalanx_proto::raft::v1::{
-    ArrangeRequest, ArrangeResponse, CarryOutRequest, CarryOutResponse, CheckRoomRequest, CheckRoomResponse,
-    CutRequest, CutResponse, HelloRequest, HelloResponse, JoinRequest, JoinResponse, LeaderRequest,
-    LeaderResponse, LoadRequest, LoadResponse, LookupRequest, LookupResponse, PrepareRequest,
-    PrepareResponse, ReadGroupRequest, ReadInboxesRequest, ReadInboxesResponse, ReadIndexRequest,
-    ReadIndexResponse, ReadQueueRequest, ReadQueueResponse, ReplaceReplicaRequest, ReplaceReplicaResponse,
-    TimeRequest, TimeResponse,
+    ArrangeRequest, ArrangeResponse, AwaitOutboxRequest, AwaitOutboxResponse, CarryOutRequest,
+    CarryOutResponse, CheckRoomRequest, CheckRoomResponse, CutRequest, CutResponse, HelloRequest,
+    HelloResponse, JoinRequest, JoinResponse, LeaderRequest, LeaderResponse, LoadRequest, LoadResponse,
+    LookupRequest, LookupResponse, PrepareRequest, PrepareResponse, ReadGroupRequest, ReadInboxesRequest,
+    ReadInboxesResponse, ReadIndexRequest, ReadIndexResponse, ReadQueueRequest, ReadQueueResponse,
+    ReplaceReplicaRequest, ReplaceReplicaResponse, TimeRequest, TimeResponse,
 };
 use phalanx_raft::PeerNode;
 use phalanx_state_machine::command::Command;
@@ -31,7 +31,7 @@ use crate::routing::departures;
 use crate::routing::dependencies;
 use crate::routing::node_state::NodeState;
 use crate::routing::router::LOOKUP_DEADLINE;
-use crate::routing::{catalog_reader, remote_command, target_room};
+use crate::routing::{catalog_reader, outbox_order, remote_command, target_room};
 use crate::status::{self, Reason};
 
 /// Handles the requests of other nodes. Until the groups are open, it responds from the identity file alone.
@@ -190,6 +190,17 @@ impl Node for NodeService {
         let shard = self.state()?.replica(group).ok_or_else(|| status::not_leader(group, None))?;
         target_room::check_local(&shard, request).await?;
         Ok(Response::new(CheckRoomResponse {}))
+    }
+
+    async fn await_outbox(
+        &self,
+        request: Request<AwaitOutboxRequest>,
+    ) -> Result<Response<AwaitOutboxResponse>, Status> {
+        let request = request.into_inner();
+        let state = self.state()?;
+        let shard = state.replica(request.group).ok_or_else(|| status::not_leader(request.group, None))?;
+        outbox_order::serve(state, &shard, request).await?;
+        Ok(Response::new(AwaitOutboxResponse {}))
     }
 
     async fn read_inboxes(

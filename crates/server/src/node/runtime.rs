@@ -428,6 +428,7 @@ async fn open_catalog(
         gateway_metrics: OnceLock::new(),
         stop: manager.stop.clone(),
         balancer: Default::default(),
+        outbox_order: Default::default(),
         membership_steps: Mutex::default(),
         policy_changes: tokio::sync::Mutex::default(),
         catalog,

@@ -9,6 +9,7 @@ pub(crate) mod clock_shift;
 pub(crate) mod departures;
 pub(crate) mod dependencies;
 pub mod node_state;
+pub(crate) mod outbox_order;
 pub mod remote_command;
 pub mod resources;
 pub mod router;

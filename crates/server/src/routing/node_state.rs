@@ -93,6 +93,8 @@ pub struct NodeStateFields {
     pub(crate) succession: super::succession::Succession,
     /// The inputs that this node collects for the queue balancer.
     pub(crate) balancer: super::balancer_inputs::BalancerInputs,
+    /// The moves after which transactions need not wait for the outboxes of other shards any more.
+    pub(crate) outbox_order: super::outbox_order::OutboxOrder,
     /// This node's replica of the catalog.
     pub(crate) catalog: Arc<Replica>,
     /// All open replicas, including the catalog's.

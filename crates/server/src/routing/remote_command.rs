@@ -200,6 +200,8 @@ pub fn is_allowed_from_peer(command: &Command) -> bool {
             | CommandKind::StepMove(_)
             | CommandKind::CatchUp(_)
             | CommandKind::DependOn(_)
+            | CommandKind::Redeclare(_)
+            | CommandKind::EndIf(_)
             | CommandKind::BalanceQueues(_)
             | CommandKind::RaiseLevel(_),
         ) => true,

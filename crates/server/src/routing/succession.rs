@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
 use phalanx_canary::Canary;
+use phalanx_proto::v1::PromoteRequest;
 use phalanx_state_machine::catalog::Catalog;
 use phalanx_state_machine::catalog::records::{RecordRow, RecordSelection};
 use phalanx_state_machine::ids::Id128;
@@ -15,7 +16,7 @@ use tokio::sync::watch;
 use tonic::Status;
 
 use super::node_state::NodeState;
-use crate::status;
+use crate::status::{self, Reason};
 
 /// The file that keeps a node of a replaced cluster from starting.
 pub(crate) const REPLACED_FILE: &str = "replaced";
@@ -83,6 +84,22 @@ impl Succession {
             successor: watch::Sender::new(None),
         }
     }
+}
+
+/// Rejects a request that asks for the opposite of the promotion that is under way or complete.
+///
+/// # Errors
+/// If a success would mislead the operator about whether the first region is stopped.
+pub(crate) fn check_purpose(request: PromoteRequest, is_rehearsal: bool) -> Result<(), Status> {
+    let why = match (request.stop_first_region, request.rehearsal) {
+        (true, true) => "a rehearsal does not stop the first region: choose one",
+        (true, false) if is_rehearsal => "this region's promotion is a rehearsal, and stops no other region",
+        (false, true) if !is_rehearsal => {
+            "this region's promotion is no rehearsal, and stops the first region"
+        }
+        _ => return Ok(()),
+    };
+    Err(status::new(Reason::Invalid, why))
 }
 
 /// The message that explains why a node of a replaced cluster stops.

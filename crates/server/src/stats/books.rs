@@ -69,7 +69,8 @@ pub(crate) fn to_proto(mut books: QueueBooks, wall_ms: TimestampMs) -> v1::Books
         let reason = end.reason;
         let recent = end.recent(wall_ms);
         let per_second = recent as f64 / recent_seconds;
-        shown.add_end(&v1::EndCount { reason, count: end.count, last_ms: end.last_ms, recent, per_second });
+        let (count, last_ms) = (end.count, end.last_ms);
+        shown.add_end(&v1::EndCount { reason, count, last_ms, recent, per_second, recent_expected: 0 });
     }
     shown
 }

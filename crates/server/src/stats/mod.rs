@@ -8,6 +8,7 @@
 
 pub(crate) mod books;
 mod dead_letter_targets;
+pub(crate) mod expected_discards;
 pub mod history_sum;
 pub(crate) mod load_meter;
 mod node_history;

@@ -40,8 +40,9 @@ async fn a_name_makes_an_object_a_gateways_only_if_it_is_older_than_declarations
     let old = declaration_of(&client, "old~1").await;
     assert!(old.is_recognised && old.traits.has(Trait::LimitsOnlyBytes));
     assert_eq!(declaration_of(&client, "new~1").await, Declaration::default());
-    assert!(!old_update_clears(&cluster, "old.fifo").await);
-    assert!(old_update_clears(&cluster, "new.fifo").await);
+    for name in ["old.fifo", "new.fifo"] {
+        assert!(old_update_clears(&cluster, name).await, "only a mark keeps the settings of {name}");
+    }
     assert_eq!(declaration_of(&client, "old").await, Declaration::recognised());
     assert_eq!(declaration_of(&client, "new").await, declared);
 

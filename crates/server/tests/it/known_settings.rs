@@ -21,11 +21,10 @@ async fn each_release_replaces_only_its_own_settings_through_every_node() {
     };
     for node in 1..=3 {
         for (index, (agent, lease_ms, count_all_deliveries, expected)) in [
-            ("phalanx-rust/0.1.0", 45_000, false, (true, "next")),
+            ("phalanx-rust/0.1.0", 45_000, false, (false, "next")),
             ("phalanx-rust/0.1.0", 0, false, (false, "next")),
             ("phalanx-rust/0.1.0", 0, true, (true, "next")),
             ("billing/2 phalanx-rust/0.2.0", 45_000, false, (false, "")),
-            ("grpc-python", 45_000, true, (true, "next")),
             ("grpc-python", 0, true, (true, "")),
         ]
         .into_iter()

@@ -120,6 +120,7 @@ async fn every_metric_is_described_and_every_description_is_of_one() {
         &sums(&cluster, 3).await,
         &[
             (r#"phalanx_discarded_recently{reason="rejected"}"#, 1.0),
+            (r#"phalanx_discarded_unexpectedly{reason="rejected"}"#, 1.0),
             (r#"phalanx_queue_unread_total{namespace="default",queue="orders",reason="rejected"}"#, 1.0),
         ],
     );

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use phalanx_client::{
-    Access, AccessAction, AccessRule, Client, Error, PromoteMode, Promotion, QueueSettings,
+    Access, AccessAction, AccessRule, Client, Error, FirstRegion, PromoteMode, Promotion, QueueSettings,
 };
 use phalanx_proto::channel::Channel;
 use phalanx_raft::{ConnectionPurpose, Dialer};
@@ -110,6 +110,52 @@ async fn a_promotion_without_force_is_rejected_while_the_first_region_serves() {
     wait_for_objection(&operator).await;
     let refusal = operator.admin().promote(PromoteMode::Checked).await.unwrap_err();
     assert!(refusal.to_string().contains("the first region serves"), "{refusal}");
+    regions.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn force_alone_does_not_stop_a_first_region_that_serves() {
+    let mut regions = Regions::start().await;
+    let operator = anonymous_client(&regions.standby);
+    wait_for_objection(&operator).await;
+    let refusal = operator.admin().promote(PromoteMode::Forced).await.unwrap_err().to_string();
+    assert!(refusal.contains("--stop-first-region") && refusal.contains("--rehearsal"), "{refusal}");
+
+    regions.first.stop_all().await;
+    operator
+        .admin()
+        .promote(PromoteMode::Forced)
+        .await
+        .expect("a region that has just stopped is no objection");
+    regions.fail_over(&operator).await;
+    regions.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_rehearsal_leaves_the_first_region_running_also_across_its_restart() {
+    let mut regions = Regions::start().await;
+    let operator = anonymous_client(&regions.standby);
+    let report = eventually("it is promoted", async || {
+        let report = operator.admin().promote_with(PromoteMode::Checked, FirstRegion::Keep).await.ok();
+        report.filter(|report| report.waits_for.is_none())
+    })
+    .await;
+    assert!(report.is_rehearsal && report.former_cluster_id.is_none());
+    let node = (&mut regions.following).await.unwrap().unwrap();
+    regions.standby.keep(1, node);
+    let refusal = operator.admin().promote_with(PromoteMode::Forced, FirstRegion::Stop).await.unwrap_err();
+    assert!(refusal.to_string().contains("is a rehearsal"), "{refusal}");
+
+    // A starting node asks its standbys whether they have replaced it.
+    regions.first.stop_all().await;
+    regions.first.start_all().await;
+    let both = [regions.standby.client_address(1), regions.first.client_address(1)];
+    let both = Client::builder().addresses(both).build().unwrap();
+    assert_eq!(operator.receiver("orders").receive(9, Duration::ZERO).await.unwrap().len(), 1);
+    both.admin().queue_info("orders").await.unwrap();
+    regions.standby.stop_all().await;
+    both.send("orders", ["b"]).await.expect("the first region serves the clients of the rehearsal");
+    assert!(regions.first.fatal_errors().is_empty());
     regions.stop().await;
 }
 
@@ -267,7 +313,8 @@ async fn a_region_that_serves_is_told_of_a_promotion_and_refuses_the_clients_of_
     let has_it = |lag: &f64| *lag < created.elapsed().as_secs_f64();
     eventually("it follows", async || lag_metric(&first).await.filter(has_it)).await;
     eventually("it is promoted", async || {
-        new.admin().promote(PromoteMode::Forced).await.ok().filter(|report| report.waits_for.is_none())
+        let report = new.admin().promote_with(PromoteMode::Checked, FirstRegion::Stop).await.ok();
+        report.filter(|report| report.waits_for.is_none())
     })
     .await;
     standby.keep(1, promoted.await.unwrap().unwrap());

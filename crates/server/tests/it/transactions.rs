@@ -234,3 +234,47 @@ async fn a_duplicate_rolls_back_on_any_shard_and_when_staged_but_a_retry_of_a_re
     assert_eq!(drain(&client, "out", 8).await, ["first"; 8]);
     cluster.stop_all().await;
 }
+
+/// Acknowledges a new message of `in`, and sends `bodies` to `out`.
+async fn pass_on(client: &Client, bodies: &[&str]) -> Result<(), Error> {
+    client.send("in", ["input"]).await.unwrap();
+    let input = client.receiver("in").receive(1, Duration::ZERO).await.unwrap().remove(0);
+    let messages = bodies.iter().map(|body| Message::new((*body).to_owned()));
+    client.transaction().ack(input).send("out", messages).commit().await.map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn transactions_keep_their_order_when_their_source_or_their_target_moves() {
+    let mut cluster = TestCluster::started(3).await;
+    let client = client(&cluster).await;
+    let admin = client.admin();
+    // The queue that moves, and its new shard. Before that, `in` is on shard 1 and `out` on shard 2.
+    for (moved, shard) in [("out", 1), ("in", 2), ("in", 3)] {
+        // While it has one large body, it takes only small ones. So the second large one stays in the outbox.
+        let tight =
+            QueueSettings { bytes_max: Some(1_500), body_bytes_max: Some(1_000), ..Default::default() };
+        for (name, settings, shard) in [("in", QueueSettings::default(), 1), ("out", tight, 2)] {
+            admin.create_queue(name, settings).await.unwrap();
+            admin.move_queue(name, shard).await.unwrap();
+        }
+        let (first, second) = ("1".repeat(1_000), "2".repeat(1_000));
+        client.send("out", [first.clone()]).await.unwrap();
+        pass_on(&client, &[&second]).await.unwrap();
+        admin.move_queue(moved, shard).await.unwrap();
+
+        for early in [pass_on(&client, &["3"]).await, client.await_transactions("in", "out").await] {
+            assert!(matches!(early, Err(Error::QueueFull { .. })), "{moved} to {shard}: {early:?}");
+        }
+        let taken = client.receiver("out").receive(1, Duration::ZERO).await.unwrap().remove(0);
+        assert_eq!(*taken.body(), first);
+        taken.ack().await.unwrap();
+        eventually("it is committed", async || pass_on(&client, &["3"]).await.ok()).await;
+        client.await_transactions("in", "out").await.unwrap();
+        client.send("out", ["4"]).await.unwrap();
+        assert_eq!(drain(&client, "out", 3).await, [second.as_str(), "3", "4"]);
+        for name in ["in", "out"] {
+            admin.delete_queue(name).await.unwrap();
+        }
+    }
+    cluster.stop_all().await;
+}

@@ -19,6 +19,7 @@ impl Catalog {
         annotations: &Annotations,
     ) -> Result<Reply, Rejection> {
         check_command(command)?;
+        self.check_expiry_level(&command.settings)?;
         self.check_parts_are_free(command)?;
         let (topic, source) = match command.kind() {
             QueueKind::Subscription | QueueKind::Binding => {

@@ -21,6 +21,7 @@ mod delete_queue;
 mod draining;
 mod filters;
 mod forwarding;
+mod history_gap;
 mod load;
 mod members;
 mod moves;
@@ -52,6 +53,7 @@ use crate::command::{
     Access, Annotations, CommandKind, GroupRow, NodeRow, PutPolicy, QueueKind, QueueSettings, Source,
     TopicPosition,
 };
+use crate::history_gap::HistoryGap;
 use crate::ids::{Id128, NodeId, QueueUid, RaftGroupId, TimestampMs};
 use crate::reply::{Rejection, Reply};
 use crate::wall_clock::WallClock;
@@ -287,6 +289,8 @@ pub struct Catalog {
     shard_loads: BTreeMap<RaftGroupId, u64>,
     /// See [`Self::promotion_count`].
     promotion_count: u32,
+    /// See [`Self::history_gap`].
+    history_gap: Option<HistoryGap>,
     /// The feature level, which all nodes know; 0 = 1.
     level: u32,
     /// The newest restore of a backup.

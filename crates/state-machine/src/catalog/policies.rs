@@ -253,6 +253,7 @@ impl Catalog {
         let settings = self.with_dead_letter_uid(&command.namespace, command.settings.clone(), before)?;
         let policy = PutPolicy { settings, ..command.clone() };
         check_policy(&policy).map_err(Rejection::Invalid)?;
+        self.check_expiry_level(&policy.settings)?;
         if let Some(part) = self.lookup(&policy.namespace, &policy.pattern).and_then(QueueEntry::part) {
             let text =
                 format!("{:?} is a part of {:?}: a policy must match that", policy.pattern, part.whole);

@@ -6,8 +6,7 @@ use crate::command::DeleteQueue;
 use crate::ids::{CATALOG, replica_slot};
 use crate::promotion::{Promotion, QueueCorrection};
 
-/// The record versions that a promotion skips: more than the original region can have used without the
-/// standby seeing them.
+/// The record versions that a promotion skips in addition to those of its gap.
 const RECORD_VERSIONS_SKIPPED: u64 = 1 << 24;
 
 impl Catalog {
@@ -43,7 +42,7 @@ impl Catalog {
         for correction in promotion.corrections.iter().rev().filter(|correction| correction.is_deleted) {
             self.delete_corrected(correction);
         }
-        self.add_restored_records(Vec::new(), self.record_version() + RECORD_VERSIONS_SKIPPED);
+        self.skip_gap(promotion.gap, Vec::new(), self.record_version() + RECORD_VERSIONS_SKIPPED);
         for row in promotion.records.iter().cloned() {
             let put = crate::command::PutRecord {
                 namespace: row.namespace,

@@ -10,6 +10,7 @@ use super::annotations::with_own_memory;
 use super::rows::RestoreRange;
 use super::{Catalog, QueueEntry, QueueState};
 use crate::command::{Annotations, BeginRestore, NameRestored, PutPolicy};
+use crate::history_gap::UIDS_SKIPPED;
 use crate::ids::QueueUid;
 use crate::limits::{GATEWAY_PREFIX, OUTBOX_PREFIX};
 use crate::reply::{Rejection, Reply};
@@ -49,7 +50,12 @@ impl Catalog {
             return Err(Rejection::Invalid("a backup with an absurd number of queues".into()));
         }
         // Never 0: tokens of its queues must differ from those that consumers still have of the old cluster.
-        let after = self.last_uid.max(1);
+        let mut after = self.last_uid.max(1);
+        if Feature::HistoryGaps.is_in(self.level()) {
+            // Rounded, so that a second restore of this backup gives each queue the same range of tokens. Its
+            // longer gap then puts them above those of this restore.
+            after = after.next_multiple_of(UIDS_SKIPPED);
+        }
         self.set_restore(RestoreRange {
             uids_above: after,
             uids_through: after + command.uid_count,
@@ -139,7 +145,7 @@ impl Catalog {
                 self.put_queue(self.with_policies(entry, &[]));
             }
         }
-        self.add_restored_records(new_records, command.record_versions_through);
+        self.skip_gap(command.gap, new_records, command.record_versions_through);
         if command.is_last {
             self.set_restore(RestoreRange { done: true, ..range });
             self.upgrade_gateway_objects(range.uids_above);

@@ -18,6 +18,7 @@ use super::records::RecordRow;
 use super::{Catalog, QueueEntry};
 use crate::command::{Access, GroupRow, NodeRow, PutPolicy};
 use crate::digest;
+use crate::history_gap::HistoryGap;
 use crate::ids::{Id128, NodeId, QueueUid, RaftGroupId};
 use crate::machine::RowChange;
 use crate::rows::CATALOG;
@@ -65,6 +66,9 @@ pub(super) struct HeaderRow {
     /// See [`Catalog::promotion_count`].
     #[prost(uint32, tag = "32")]
     pub(super) promotion_count: u32,
+    /// See [`Catalog::history_gap`].
+    #[prost(message, optional, tag = "310")]
+    pub(super) history_gap: Option<HistoryGap>,
 }
 
 /// The uids of a restore. Stored.
@@ -181,6 +185,7 @@ impl Catalog {
             queue_balancing_off: self.queue_balancing_off,
             shard_loads: self.shard_loads.clone(),
             promotion_count: self.promotion_count,
+            history_gap: self.history_gap,
         }
     }
 
@@ -222,6 +227,7 @@ impl Catalog {
             catalog.queue_balancing_off = header.queue_balancing_off;
             catalog.shard_loads.clone_from(&header.shard_loads);
             catalog.promotion_count = header.promotion_count;
+            catalog.history_gap = header.history_gap;
         });
     }
 

@@ -3,12 +3,14 @@
 //! The catalog rejects values that are out of bounds. It stores the others with the defaults filled in
 //! ([`QueueSettings::resolved`]), so that a later change of a default never affects an existing queue.
 
+use phalanx_levels::Feature;
+
 use super::Catalog;
 use crate::command::{
     Overflow, QueueKind, QueueSettings, SETTING_RULES, SettingRule, SettingScope, TopicPosition,
     TopicPositionKind,
 };
-use crate::limits::{EXPIRES_MIN_MS, FAIR_BY_BYTES_MAX, FORWARD_DEDUP_BY_BYTES_MAX, LEASE_MAX_MS};
+use crate::limits::{FAIR_BY_BYTES_MAX, FORWARD_DEDUP_BY_BYTES_MAX, LEASE_MAX_MS, OLDER_EXPIRES_MIN_MS};
 use crate::reply::{LeaveReason, Rejection};
 
 impl Catalog {
@@ -27,8 +29,23 @@ impl Catalog {
                     self.level()
                 )))
             }
-            _ => Ok(()),
+            _ => self.check_expiry_level(settings),
         }
+    }
+
+    /// Rejects a time that older replicas reject, or would round up.
+    pub(super) fn check_expiry_level(&self, settings: &QueueSettings) -> Result<(), Rejection> {
+        if Feature::ShortExpiry.is_in(self.level())
+            || !(1..OLDER_EXPIRES_MIN_MS).contains(&settings.expires_ms)
+        {
+            return Ok(());
+        }
+        Err(Rejection::Invalid(format!(
+            "expires_ms is {}: at least {OLDER_EXPIRES_MIN_MS} is allowed below feature level {}, or 0 \
+             for never",
+            settings.expires_ms,
+            Feature::ShortExpiry.level()
+        )))
     }
 }
 
@@ -47,12 +64,6 @@ pub fn check(settings: &QueueSettings) -> Result<(), String> {
         if value > max {
             return Err(format!("{name} is {value}: at most {max} is allowed"));
         }
-    }
-    if (1..EXPIRES_MIN_MS).contains(&settings.expires_ms) {
-        return Err(format!(
-            "expires_ms is {}: at least {EXPIRES_MIN_MS} is allowed, or 0 for never",
-            settings.expires_ms
-        ));
     }
     if settings.fair_by.len() > FAIR_BY_BYTES_MAX {
         let bytes = settings.fair_by.len();

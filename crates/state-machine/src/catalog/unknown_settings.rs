@@ -3,102 +3,198 @@
 //!
 //! The leader does this before it proposes the update. So the log has complete settings, which replicas of
 //! every version apply alike.
+//!
+//! Several releases send the same bytes, so an update can have one *reading* for each feature level that its
+//! sender may know. Where they differ, the one that deletes nothing is taken, or the update is rejected.
 
 use std::ops::RangeInclusive;
 
 use phalanx_levels::Feature;
+use phalanx_levels::added_settings::ANNOTATION;
 
 use super::policies::{SettingFields, fields_of, own_settings_of, settings_from};
 use super::settings::check_fixed;
 use super::{Catalog, QueueEntry};
-use crate::command::{Annotations, PutPolicy, QueueKind, QueueSettings, SETTING_RULES, UpdateQueue};
+use crate::command::{
+    Annotations, Overflow, PutPolicy, QueueKind, QueueSettings, SETTING_RULES, UpdateQueue,
+};
+
+/// The complete settings of an update, and the names of those that only a guess clears.
+type Completion = Result<(QueueSettings, Vec<&'static str>), String>;
+
+/// An update that may omit settings because its sender does not know them.
+struct Guess<'a> {
+    kind: QueueKind,
+    sent: &'a QueueSettings,
+    /// The object's own settings.
+    stored: &'a QueueSettings,
+    /// The settings in force.
+    before: &'a QueueSettings,
+    /// The settings that would be in force after a reading.
+    after: &'a dyn Fn(&QueueSettings) -> QueueSettings,
+    /// Whether the update changes something other than settings.
+    changes_more: bool,
+    /// The guarantees of a gateway's protocol depend on the later settings, so no guess may clear them.
+    is_of_gateway: bool,
+}
+
+/// What a setting does to messages, compared with its absence.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Effect {
+    /// It deletes messages.
+    Deletes,
+    /// It lets another rule end messages sooner.
+    Hastens,
+    /// It keeps messages that would be deleted.
+    Protects,
+    /// It needs another setting, which is off.
+    Nothing,
+    Other,
+}
 
 impl Catalog {
     /// The settings of an update of `row`, with those of the row that the sender does not know. It knows the
-    /// settings up to one of the feature levels `levels`: the lowest with which the update changes something.
-    /// Also returns the names of the settings that only this guess clears.
-    #[must_use]
+    /// settings up to one of the feature levels `levels`. Also returns the names of the settings that only a
+    /// guess clears.
+    ///
+    /// # Errors
+    /// If no guess is safe. The error names the settings in doubt.
     pub fn complete_update(
         &self,
         row: &QueueEntry,
         update: &UpdateQueue,
         annotations: Option<&Annotations>,
         levels: RangeInclusive<u32>,
-    ) -> (QueueSettings, Vec<&'static str>) {
+    ) -> Completion {
         let (mut lowest, mut highest) = levels.into_inner();
         if annotations.is_some() {
             // They were released together with the settings of this level.
             lowest = lowest.max(highest.min(Feature::GatewayOptions.level()));
         }
-        let is_retry = update.if_version != 0 && update.if_version != row.version;
+        if update.if_version != 0 && update.if_version != row.version {
+            // It changes nothing: either it is a retry, or it is rejected for its version.
+            highest = lowest;
+        }
         let changes_conditions = row
             .source
             .as_ref()
             .is_some_and(|source| source.pattern != update.pattern || source.filter != update.filter);
-        let changes_annotations = annotations.is_some_and(|new| *new != row.annotations);
-        // The guarantees of a gateway's protocol depend on the later settings, so no guess may clear them.
-        if is_retry || changes_conditions || changes_annotations || row.origin().is_of_gateway {
-            highest = lowest;
-        }
-        let before = without_derived(&row.settings);
-        let changes = |wanted: &QueueSettings| {
-            self.settings_after_update(row, wanted).is_none_or(|after| without_derived(&after) != before)
+        let keeps_added = annotations.is_none_or(|all| !all.contains_key(ANNOTATION));
+        let after = |wanted: &QueueSettings| {
+            let wanted = if keeps_added { self.with_added(row, wanted.clone()) } else { wanted.clone() };
+            without_derived(&self.settings_after_update(row, &wanted).unwrap_or(wanted))
         };
-        complete(row.kind(), &update.settings, &own_settings_of(row), (lowest, highest), &changes)
+        let guess = Guess {
+            kind: row.kind(),
+            sent: &update.settings,
+            stored: &own_settings_of(row),
+            before: &without_derived(&row.settings),
+            after: &after,
+            changes_more: changes_conditions || annotations.is_some_and(|new| *new != row.annotations),
+            is_of_gateway: row.has_mark_of_gateway(),
+        };
+        guess.complete(lowest, highest)
     }
 
     /// Like [`Self::complete_update`], for a policy that may replace one of its name.
-    #[must_use]
-    pub fn complete_policy(
-        &self,
-        policy: &PutPolicy,
-        levels: RangeInclusive<u32>,
-    ) -> (QueueSettings, Vec<&'static str>) {
+    ///
+    /// # Errors
+    /// As for [`Self::complete_update`].
+    pub fn complete_policy(&self, policy: &PutPolicy, levels: RangeInclusive<u32>) -> Completion {
         let policies = self.policies(&policy.namespace);
         let Some(before) = policies.iter().find(|before| before.name == policy.name) else {
-            return (policy.settings.clone(), Vec::new());
+            return Ok((policy.settings.clone(), Vec::new()));
         };
-        let changes = |wanted: &QueueSettings| {
-            policy.pattern != before.pattern
-                || policy.precedence != before.precedence
-                || *wanted != without_derived(&before.settings)
+        let guess = Guess {
+            kind: QueueKind::Queue,
+            sent: &policy.settings,
+            stored: &before.settings,
+            before: &without_derived(&before.settings),
+            after: &QueueSettings::clone,
+            changes_more: policy.pattern != before.pattern || policy.precedence != before.precedence,
+            is_of_gateway: false,
         };
-        complete(QueueKind::Queue, &policy.settings, &before.settings, levels.into_inner(), &changes)
+        guess.complete(*levels.start(), *levels.end())
     }
 }
 
-fn complete(
-    kind: QueueKind,
-    sent: &QueueSettings,
-    stored: &QueueSettings,
-    (lowest, highest): (u32, u32),
-    changes: &dyn Fn(&QueueSettings) -> bool,
-) -> (QueueSettings, Vec<&'static str>) {
-    let lowest = lowest.max(level_of(kind, sent));
-    let completed = |level: u32| {
-        let mut fields = fields_of(&without_derived(stored));
-        fields.retain(|number, bytes| {
-            let alone = SettingFields::from([(*number, bytes.clone())]);
-            level_of(kind, &settings_from(&alone)) > level
-        });
-        fields.extend(fields_of(sent));
-        settings_from(&fields)
-    };
-    let cautious = completed(lowest);
-    if lowest >= highest || changes(&cautious) {
-        return (cautious, Vec::new());
+impl Guess<'_> {
+    fn complete(&self, lowest: u32, highest: u32) -> Completion {
+        let lowest = lowest.max(level_of(self.kind, self.sent));
+        let at = |level: u32| reading(self.kind, self.sent, self.stored, level);
+        let cautious = at(lowest);
+        if lowest >= highest {
+            return Ok((cautious, Vec::new()));
+        }
+        // A sender that knew a fixed setting would have sent it.
+        let is_possible = |one: &QueueSettings| !self.is_of_gateway && check_fixed(self.stored, one).is_ok();
+        let mut readings = vec![cautious.clone()];
+        readings.extend((lowest + 1..=highest).map(at).filter(is_possible));
+        let chosen = readings.last().unwrap_or(&cautious);
+        // An update is meant to change something, so its sender knows at least the settings of this reading.
+        let changes = |one: &&QueueSettings| self.changes_more || (self.after)(one) != *self.before;
+        let least = readings.iter().find(changes).unwrap_or(chosen);
+
+        let mut unsafe_guesses = self.differences(&cautious, chosen, |effect| effect == Effect::Protects);
+        unsafe_guesses.extend(self.differences(chosen, &at(highest), |effect| effect == Effect::Deletes));
+        if !unsafe_guesses.is_empty() {
+            return Err(doubt(&unsafe_guesses, ""));
+        }
+        let open = self.differences(least, chosen, |effect| effect == Effect::Other);
+        if !open.is_empty() {
+            return Err(doubt(
+                &open,
+                ". To turn it off with this client, change nothing else in that update",
+            ));
+        }
+        Ok((chosen.clone(), self.differences(&cautious, chosen, |_| true)))
     }
-    // A sender that knew a fixed setting would have sent it.
-    let guessed = (lowest + 1..=highest)
-        .map(completed)
-        .find(|wanted| check_fixed(stored, wanted).is_ok() && changes(wanted))
-        .unwrap_or_else(|| cautious.clone());
-    let cleared = SETTING_RULES
-        .iter()
-        .filter(|rule| (rule.value)(&guessed) != (rule.value)(&cautious))
-        .map(|rule| rule.name)
-        .collect();
-    (guessed, cleared)
+
+    /// The names of the settings with such an effect that the reading `keeping` keeps, and `clearing` clears.
+    fn differences(
+        &self,
+        keeping: &QueueSettings,
+        clearing: &QueueSettings,
+        is_wanted: fn(Effect) -> bool,
+    ) -> Vec<&'static str> {
+        let [keeping, clearing] = [keeping, clearing].map(self.after);
+        let differing = SETTING_RULES.iter().filter(|rule| (rule.value)(&keeping) != (rule.value)(&clearing));
+        differing.map(|rule| rule.name).filter(|name| is_wanted(self.effect(name, &clearing))).collect()
+    }
+
+    /// The effect of a setting together with `others`. `phalanx apply` resets the same ones in older files.
+    fn effect(&self, name: &str, others: &QueueSettings) -> Effect {
+        let ttl_ms = |settings: &QueueSettings| if settings.ttl_ms == 0 { u64::MAX } else { settings.ttl_ms };
+        match name {
+            "key_ttl_ms" | "compacted_bytes" | "message_ttl_ms" | "expires_ms" => Effect::Deletes,
+            "ready_max" | "ready_bytes_max" if others.overflow() != Overflow::Reject => Effect::Deletes,
+            "ttl_retroactive" if ttl_ms(others) > ttl_ms(self.before) => Effect::Protects,
+            "count_all_deliveries" | "dead_letter_on" | "ttl_retroactive" => Effect::Hastens,
+            "expires_counts_sends" if others.expires_ms == 0 => Effect::Nothing,
+            "expires_counts_sends" | "tombstone_ms" => Effect::Protects,
+            _ => Effect::Other,
+        }
+    }
+}
+
+fn doubt(names: &[&str], way_out: &str) -> String {
+    format!(
+        "the update omits {}, which its sender either does not know or means to turn off. Nothing was \
+         changed: send the setting to keep it, or use a client that says which settings it knows (0.3.0 or \
+         newer){way_out}",
+        names.join(", ")
+    )
+}
+
+/// What `sent` means if its sender knows the settings up to `level`.
+fn reading(kind: QueueKind, sent: &QueueSettings, stored: &QueueSettings, level: u32) -> QueueSettings {
+    let mut fields = fields_of(&without_derived(stored));
+    fields.retain(|number, bytes| {
+        let alone = SettingFields::from([(*number, bytes.clone())]);
+        level_of(kind, &settings_from(&alone)) > level
+    });
+    fields.extend(fields_of(sent));
+    settings_from(&fields)
 }
 
 /// The feature level of the newest setting that is set.
@@ -122,67 +218,4 @@ fn without_derived(settings: &QueueSettings) -> QueueSettings {
 }
 
 #[cfg(test)]
-mod tests {
-    use prost::Message as _;
-    use prost::encoding::{string, uint64};
-
-    use super::*;
-
-    fn row(name: &str, settings: &QueueSettings) -> QueueEntry {
-        QueueEntry { name: name.into(), version: 2, settings: settings.resolved(), ..QueueEntry::default() }
-    }
-
-    fn guess(row: &QueueEntry, settings: QueueSettings, if_version: u64) -> QueueSettings {
-        let update = UpdateQueue { settings, if_version, ..UpdateQueue::default() };
-        Catalog::new().complete_update(row, &update, None, 1..=9).0
-    }
-
-    #[test]
-    fn every_setting_stays_below_its_level_and_is_cleared_from_it_on() {
-        let nothing = QueueSettings::default();
-        for number in 42..512 {
-            let mut forms = [Vec::new(), Vec::new()];
-            uint64::encode(number, &1, &mut forms[0]);
-            string::encode(number, &"x".to_owned(), &mut forms[1]);
-            for stored in forms.iter().filter_map(|form| QueueSettings::decode(form.as_slice()).ok()) {
-                let after =
-                    |level| complete(QueueKind::Queue, &nothing, &stored, (level, level), &|_| true).0;
-                let level = level_of(QueueKind::Queue, &stored);
-                assert_eq!(after(level - 1), without_derived(&stored), "field {number}");
-                assert_eq!(after(level), nothing, "field {number}");
-            }
-        }
-    }
-
-    #[test]
-    fn an_unknown_sender_clears_only_what_its_update_can_be_meant_for() {
-        let nothing = QueueSettings::default;
-        let limited = QueueSettings { ready_max: 2, ..nothing() };
-        let queue = row("q", &limited);
-        assert_eq!(guess(&queue, QueueSettings { lease_ms: 45, ..nothing() }, 2).ready_max, 2);
-        assert_eq!(guess(&queue, QueueSettings { priority_burst: 1, ..nothing() }, 2).ready_max, 0);
-        assert_eq!(guess(&queue, nothing(), 2), nothing());
-        assert_eq!(guess(&queue, nothing(), 1), limited, "a retry");
-        assert_eq!(guess(&row("q.fifo", &limited), nothing(), 2), limited);
-        let counting = QueueSettings { count_all_deliveries: true, ..limited.clone() };
-        assert_eq!(guess(&row("q", &counting), nothing(), 2), limited);
-        assert_eq!(guess(&row("q.fifo", &counting), nothing(), 2), counting);
-        let partitioned = QueueSettings { parts: 2, ..limited };
-        assert_eq!(guess(&row("q", &partitioned), nothing(), 2), partitioned);
-    }
-
-    /// A program that does not know `ready_max` sends the same update as one that means to clear it.
-    #[test]
-    fn a_repeated_update_cannot_be_told_from_one_that_clears_so_the_cleared_settings_are_named() {
-        let sent = QueueSettings { lease_ms: 45, ..QueueSettings::default() };
-        let update = UpdateQueue { settings: sent.clone(), ..UpdateQueue::default() };
-        let run = |stored: &QueueSettings, levels: RangeInclusive<u32>| {
-            Catalog::new().complete_update(&row("q", stored), &update, None, levels)
-        };
-        let limited = QueueSettings { ready_max: 2, ..QueueSettings::default() };
-        let both = QueueSettings { ready_max: 2, ..sent.clone() };
-        assert_eq!(run(&limited, 1..=9), (both.clone(), vec![]));
-        assert_eq!(run(&both, 1..=9), (sent.clone(), vec!["ready_max"]));
-        assert_eq!(run(&both, 9..=9), (sent, vec![]), "a known level leaves no doubt");
-    }
-}
+mod tests;

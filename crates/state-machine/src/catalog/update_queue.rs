@@ -34,6 +34,7 @@ impl Catalog {
             check_annotations(annotations).map_err(Rejection::Invalid)?;
         }
         settings::check_kind(entry.kind(), sent).map_err(Rejection::Invalid)?;
+        self.check_expiry_level(sent)?;
         let wanted = self.with_target_uids(entry, sent)?;
         let ResolvedSettings { settings, own_settings: own, policies } =
             self.policies_for(entry.kind(), &entry.namespace).resolve_replaced(entry, &wanted);

@@ -33,6 +33,7 @@ impl CommandKind {
             Self::Append(_) | Self::TrimTopic(_) => Feature::Offsets.is_in(level),
             Self::CatchUp(_) => Feature::LiveMoves.is_in(level),
             Self::ForgetSources(_) => Feature::FinishedTransfers.is_in(level),
+            Self::Redeclare(_) | Self::EndIf(_) => Feature::Redeclarations.is_in(level),
             Self::Forget(_) => Feature::Forgetting.is_in(level),
             _ => Feature::Holds.is_in(level) || !self.needs_holds(),
         }
@@ -49,7 +50,7 @@ impl CommandKind {
             Self::Transaction(all) => all.as_of(level).map(Self::Transaction),
             Self::Append(append) => append_as_of(append, level).map(Self::Append),
             Self::Detach(detach) => {
-                without_newer!(detach, level, { Restarts: process_gone; }).map(Self::Detach)
+                without_newer!(detach, level, { Restarts: process_gone; Presence: wait; }).map(Self::Detach)
             }
             Self::SetWindow(window) => {
                 without_newer!(window, level, { RetiredConsumers: retire; }).map(Self::SetWindow)

@@ -184,6 +184,22 @@ pub struct Detach {
     /// In place of a detach: the process that the consumer's id names is gone, so its consumers' leases end.
     #[prost(bool, tag = "5")]
     pub process_gone: bool,
+    /// Whether the queue waits for the consumer as for one that is present.
+    #[prost(enumeration = "DetachWait", tag = "6")]
+    pub wait: i32,
+}
+
+/// What a [`Detach`] says about the return of its consumer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, prost::Enumeration)]
+#[repr(i32)]
+pub enum DetachWait {
+    /// The client has ended the stream, or may be gone.
+    None = 0,
+    /// The node has ended the stream of a live client, which will attach again.
+    Begin = 1,
+    /// In place of a detach: the process that the consumer's id names does not respond, so the queue stops
+    /// waiting for its consumers. They keep their leases.
+    EndForProcess = 2,
 }
 
 /// See [`CommandKind::SetWindow`].

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use super::{Access, PutPolicy};
 use crate::catalog::QueueEntry;
 use crate::catalog::records::RecordRow;
+use crate::history_gap::HistoryGap;
 use crate::ids::QueueUid;
 
 /// See [`CommandKind::Restore`](super::CommandKind::Restore). A step that was taken before succeeds without
@@ -39,6 +40,10 @@ pub struct Restore {
     /// they are its machine times already.
     #[prost(bool, tag = "7")]
     pub by_wall_clock: bool,
+    /// With `Complete`: the span of the [gap](crate::history_gap) that the queues skip when they are opened,
+    /// ms. It is 0 for a move, and below feature level 11.
+    #[prost(uint64, tag = "310")]
+    pub gap_ms: u64,
 }
 
 /// What follows a step of a restore.
@@ -97,4 +102,7 @@ pub struct NameRestored {
     /// already take only that.
     #[prost(message, repeated, tag = "13")]
     pub access: Vec<Access>,
+    /// The history that is lost. Absent below feature level 11.
+    #[prost(message, optional, tag = "310")]
+    pub gap: Option<HistoryGap>,
 }

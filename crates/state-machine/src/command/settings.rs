@@ -13,8 +13,8 @@ use crate::digest;
 use crate::ids::QueueUid;
 use crate::limits::{
     BODY_BYTES_DEFAULT, BODY_BYTES_MAX, BYTES_DEFAULT, BYTES_MAX, DEDUP_WINDOW_DEFAULT_MS,
-    DEDUP_WINDOW_MAX_MS, EXPIRES_MAX_MS, EXPIRES_MIN_MS, LEASE_DEFAULT_MS, LEASE_MAX_MS, LENGTH_DEFAULT,
-    LENGTH_MAX, RESUME_DEFAULT_MS, RESUME_MAX_MS, RESUME_SINGLE_DEFAULT_MS, RETAIN_MAX_MS,
+    DEDUP_WINDOW_MAX_MS, EXPIRES_MAX_MS, LEASE_DEFAULT_MS, LEASE_MAX_MS, LENGTH_DEFAULT, LENGTH_MAX,
+    RESUME_DEFAULT_MS, RESUME_MAX_MS, RESUME_SINGLE_DEFAULT_MS, RETAIN_MAX_MS,
 };
 use crate::parts::PARTS_MAX;
 use crate::reply::LeaveReason;
@@ -423,10 +423,7 @@ impl QueueSettings {
             } else {
                 pick(self.retain_bytes, BYTES_DEFAULT, BYTES_MAX)
             },
-            expires_ms: match self.expires_ms {
-                0 => 0,
-                expires_ms => expires_ms.clamp(EXPIRES_MIN_MS, EXPIRES_MAX_MS),
-            },
+            expires_ms: self.expires_ms.min(EXPIRES_MAX_MS),
             backoff: self.backoff.filter(|backoff| backoff.delay_ms > 0).map(|backoff| Backoff {
                 delay_ms: backoff.delay_ms.min(LEASE_MAX_MS),
                 growth: backoff.growth().into(),

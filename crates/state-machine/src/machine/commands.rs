@@ -79,6 +79,8 @@ impl Machine {
             CommandKind::SetCredit(credit) => queue.set_credit(context, credit),
             CommandKind::PullWaiting(_) => queue.pull_waiting(context),
             CommandKind::AssignSelected(selected) => queue.assign_selected(context, selected),
+            CommandKind::Redeclare(_) => queue.redeclare(),
+            CommandKind::EndIf(end) => queue.end_if(context, *end),
             CommandKind::Mark(mark) => queue.mark(context, mark),
             CommandKind::DeleteMessages(delete) => queue.delete_messages(context, delete),
             CommandKind::MoveMessages(command) => queue.move_messages(context, command),
@@ -89,7 +91,13 @@ impl Machine {
             CommandKind::DropSchedule(drop) => queue.drop_schedule(drop),
             _ => Reply::Rejected(Rejection::Unsupported),
         });
-        if matches!(kind, CommandKind::Detach(_) | CommandKind::Attach(_) | CommandKind::SetWindow(_)) {
+        if matches!(
+            kind,
+            CommandKind::Detach(_)
+                | CommandKind::Attach(_)
+                | CommandKind::SetWindow(_)
+                | CommandKind::EndIf(_)
+        ) {
             // An `auto_delete` queue expires with its last consumer. Record that at once, so that the next
             // command of this entry already gets `QueueGone`.
             let has_expired = self.queues.get(&uid).is_some_and(|queue| queue.has_expired());

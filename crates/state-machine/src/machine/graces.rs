@@ -4,6 +4,8 @@
 //! leader extends it. A consumer of a dead process needs none, so the leader also looks for the processes
 //! that hold messages: see `queue::commands::restarts`.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use super::{Claim, Machine, NodeProcess, journal};
 use crate::command::{Detach, JournalChange};
 use crate::effects::Effects;
@@ -28,6 +30,26 @@ impl Machine {
     #[must_use]
     pub fn other_processes(&self, uid: QueueUid, consumer: Id128) -> Vec<NodeProcess> {
         self.queue(uid).map(|queue| queue.other_processes(consumer, self.level)).unwrap_or_default()
+    }
+
+    /// The node processes for whose consumers the open queues wait, each with those queues. Scans every queue
+    /// of the shard.
+    #[must_use]
+    pub fn awaited_processes(&self) -> BTreeMap<NodeProcess, BTreeSet<QueueUid>> {
+        let mut processes: BTreeMap<NodeProcess, BTreeSet<QueueUid>> = BTreeMap::new();
+        for (uid, queue) in &self.queues {
+            for (_, process) in queue.awaited_of_processes().filter(|_| !self.is_closed_or_moved(*uid)) {
+                processes.entry(process).or_default().insert(*uid);
+            }
+        }
+        processes
+    }
+
+    /// Whether an open queue waits for a consumer of a node's process.
+    #[must_use]
+    pub fn awaits_process(&self, uid: QueueUid) -> bool {
+        self.queue(uid).is_some_and(|queue| queue.awaited_of_processes().next().is_some())
+            && !self.is_closed_or_moved(uid)
     }
 
     /// Whether a queue remembers this consumer.

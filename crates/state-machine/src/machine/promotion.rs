@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use super::{Machine, MachineKind, mark_touched, queue_mut};
 use crate::command::DependOn;
 use crate::effects::Effects;
+use crate::history_gap::MARGIN_MS;
 use crate::ids::{QueueUid, RaftGroupId};
 use crate::promotion::{HeldQueue, Inventory, Promotion, ShardCorrection};
 use crate::reply::Reply;
@@ -56,6 +57,7 @@ impl Machine {
     /// entry. Takes time linear in the number of queues and leases.
     pub fn promote(&mut self, promotion: &Promotion) {
         let effects = &mut Effects::dropped();
+        let gap = promotion.gap.unwrap_or_default();
         // These are log indexes of the original region, and the new cluster will reuse them for other
         // entries.
         self.dependencies.clear();
@@ -68,27 +70,17 @@ impl Machine {
                 // A recreated queue starts with fresh counters, but clients still know the tokens and offsets
                 // of the lost one. So it repeats the skips of all earlier promotions.
                 for put in &correction.created {
-                    (0..promotion.earlier_count).for_each(|_| self.fence(put.uid, effects));
+                    let shortest_ms = gap.span_ms.min(MARGIN_MS);
+                    (0..promotion.earlier_count).for_each(|_| self.skip_gap(put.uid, shortest_ms, effects));
+                    if gap.total_ms > gap.span_ms {
+                        self.skip_gap(put.uid, gap.total_ms - gap.span_ms, effects);
+                    }
                 }
             }
         }
         let uids: Vec<QueueUid> = self.queues.keys().chain(self.topics.keys()).copied().collect();
-        uids.into_iter().for_each(|uid| self.fence(uid, effects));
+        uids.into_iter().for_each(|uid| self.skip_gap(uid, gap.span_ms, effects));
         self.finish_entry(effects);
-    }
-
-    /// Skips ahead in a topic's offsets or a queue's tokens, so that none is reused that the original region
-    /// may have handed out.
-    fn fence(&mut self, uid: QueueUid, effects: &mut Effects) {
-        if let Some(topic) = self.topics.get_mut(&uid) {
-            mark_touched(&mut self.touched, topic);
-            topic.skip_offsets();
-            return;
-        }
-        self.with_queue(uid, effects, |queue, context| {
-            queue.fence(context);
-            Reply::Done
-        });
     }
 
     fn apply_correction(&mut self, correction: &ShardCorrection, effects: &mut Effects) {

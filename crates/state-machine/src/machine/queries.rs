@@ -110,6 +110,12 @@ impl Machine {
         Some(QueueInfo { subscription_count, ..queue.info(self.topic_of(queue)) })
     }
 
+    /// Whether an `auto_delete` queue will be deleted unless one of its last consumers reconnects.
+    #[must_use]
+    pub fn is_ending(&self, uid: QueueUid) -> bool {
+        self.queues.get(&uid).is_some_and(|queue| queue.is_ending())
+    }
+
     /// Messages of a queue that are ready and not delayed; 0 for an unknown uid.
     #[must_use]
     pub fn ready_count(&self, uid: QueueUid) -> u64 {

@@ -67,6 +67,9 @@ impl Machine {
         let queue = same_kind.entry(put.uid).or_insert(Box::new(Queue::new(put)));
         queue.record_use(now_ms);
         mark_touched(&mut self.touched, queue);
+        if put.gap_ms != 0 {
+            queue.skip_numbers(put.gap_ms, now_ms);
+        }
         Reply::Done
     }
 

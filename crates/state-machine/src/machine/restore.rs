@@ -40,6 +40,8 @@ pub(super) struct RestoreState {
     rows_hash: u64,
     phase: Phase,
     copy_state: CopyState,
+    /// See [`Restore::gap_ms`].
+    gap_ms: u64,
     /// Whether this state has changed since the last checkpoint.
     pub(super) is_dirty: bool,
 }
@@ -67,6 +69,7 @@ impl RestoreState {
             rows_hash: 0,
             phase,
             copy_state: CopyState::Frozen,
+            gap_ms: 0,
             is_dirty: true,
         }
     }
@@ -97,6 +100,7 @@ impl RestoreState {
             rows_hash: row.rows_hash,
             phase,
             copy_state: CopyState::try_from(row.copy_state).map_err(|_| "a copy in an unknown state")?,
+            gap_ms: row.gap_ms,
             is_dirty: false,
         })
     }
@@ -108,9 +112,9 @@ impl RestoreState {
             Phase::GivenUp => (3, 0),
             Phase::Complete(_) => (4, 0),
         };
-        let Self { uids_above, uids_through, step, rows_hash, .. } = *self;
+        let Self { uids_above, uids_through, step, rows_hash, gap_ms, .. } = *self;
         let copy_state = self.copy_state.into();
-        RestoreRow { uids_above, uids_through, step, rows_hash, phase, incomplete_uid, copy_state }
+        RestoreRow { uids_above, uids_through, step, rows_hash, phase, incomplete_uid, copy_state, gap_ms }
     }
 
     /// Takes the row of this state, if it has changed since the last checkpoint.
@@ -129,6 +133,7 @@ impl RestoreState {
         let copy = [self.copy_state as u64, self.copy().map_or(0, |copy| copy.digest_sum)];
         digest::words(22, &[uids_above, uids_through, step, rows_hash, u64::from(phase), incomplete_uid])
             ^ digest::words_if_used(22, &copy)
+            ^ digest::words_if_used(311, &[self.gap_ms])
     }
 
     /// The loader that holds the staged queues; `None` once they were opened or discarded.
@@ -272,6 +277,7 @@ impl Machine {
         let is_books = |row: &&RestoredRow| row.key.first() == Some(&rows::DELETED_BOOKS);
         let Some(restoring) = &mut self.restoring else { return Ok(()) };
         restoring.step = restore.step;
+        restoring.gap_ms = restore.gap_ms;
         restoring.is_dirty = true;
         let shift_ms = if restore.by_wall_clock { self.wall.offset_ms().saturating_neg() } else { 0 };
         for row in restore.rows.iter().filter(|row| !is_books(row)) {
@@ -342,21 +348,26 @@ impl Machine {
         Reply::Done
     }
 
-    /// Moves the staged queues into this machine. The consumers of a backup's queues count as lost. The
-    /// consumers of migrated queues get a new grace period to reconnect.
+    /// Moves the staged queues into this machine. The queues of a backup skip its gap, and their consumers
+    /// count as lost. The consumers of migrated queues get a new grace period to reconnect.
     pub(super) fn open_restored(&mut self, effects: &mut Effects) {
         let Some(restoring) = &mut self.restoring else { return };
         restoring.is_dirty = true;
         let number = restoring.uids_above;
+        let gap_ms = restoring.gap_ms;
         let Phase::Complete(loader) = std::mem::replace(&mut restoring.phase, Phase::InUse) else { return };
         let restored = loader.into_machine();
-        let uids: Vec<QueueUid> = restored.queues.keys().copied().collect();
+        let uids: Vec<QueueUid> = restored.queues.keys().chain(restored.topics.keys()).copied().collect();
         let moved = restored.queues.values().chain(restored.topics.values());
         let moved: Vec<QueueUid> =
             moved.filter(|queue| queue.row_uid() != queue.uid()).map(|queue| queue.uid()).collect();
         self.merge_queues(restored);
         moved.into_iter().for_each(|uid| self.set_migration(uid, Some(MigrationState::arrived_by(number))));
         for uid in uids {
+            if gap_ms != 0 {
+                self.skip_gap(uid, gap_ms, effects);
+                continue;
+            }
             let Some(queue) = self.queues.get_mut(&uid) else { continue };
             if queue.row_uid() != uid {
                 queue.restart_resume_times(self.now_ms);

@@ -5,8 +5,7 @@
 //! [`Promotion`], outside the log.
 //!
 //! Invariants afterwards: each queue of the catalog is on exactly the shard that its row names; no move is in
-//! progress; no inbox is ahead of its source; no uid, token or record version of the original region is
-//! reused.
+//! progress; no inbox is ahead of its source; every counter has skipped the [gap](crate::history_gap).
 
 mod planner;
 
@@ -16,14 +15,8 @@ use std::collections::BTreeMap;
 
 use crate::catalog::records::RecordRow;
 use crate::command::{Bootstrap, PutQueue};
+use crate::history_gap::HistoryGap;
 use crate::ids::{QueueUid, RaftGroupId, Sequence};
-
-/// The tokens in one epoch. A promotion skips at least one whole epoch in each queue, which is more than the
-/// original region can have used without the standby seeing them.
-pub const TOKENS_PER_EPOCH: u64 = 1 << 36;
-/// The offsets that a promotion skips in each topic, for the same reason as tokens. One empty Kafka batch can
-/// span them.
-pub const OFFSETS_SKIPPED: u64 = 1 << 30;
 
 /// What a shard holds.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -98,6 +91,9 @@ pub struct Promotion {
     /// Promotions before this one. A queue that is created again skips their tokens and offsets, too.
     #[prost(uint32, tag = "6")]
     pub earlier_count: u32,
+    /// The history that is lost. Absent below feature level 11.
+    #[prost(message, optional, tag = "7")]
+    pub gap: Option<HistoryGap>,
 }
 
 /// New values for a row of the catalog. Its shard has to confirm it again. Stored.

@@ -5,11 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{HeldQueue, InboxCorrection, Inventory, Promotion, QueueCorrection, ShardCorrection};
 use crate::catalog::{Catalog, QueueEntry, QueueState};
 use crate::command::{PutQueue, QueueKind};
+use crate::history_gap::UIDS_SKIPPED;
 use crate::ids::{QueueUid, RaftGroupId, Sequence};
-
-/// The uids that a promotion skips, because the original region may have assigned them without the standby
-/// seeing it. Not more, because ranges of tokens repeat.
-const UIDS_SKIPPED: u64 = 1 << 14;
 
 /// What a shard loses in addition to its newest entries.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -38,7 +35,7 @@ struct Planner<'a> {
 }
 
 /// The changes that make the catalog and the shards agree, and what is lost by them. The caller adds the new
-/// cluster and its records. `put_of` makes the command that creates a queue on its shard.
+/// cluster, its records and the gap. `put_of` makes the command that creates a queue on its shard.
 #[must_use]
 pub fn plan(
     catalog: &Catalog,

@@ -33,6 +33,7 @@ use crate::wall_clock::{ApplyTime, WallClock};
 mod books;
 mod draining;
 mod forwarding;
+mod history_gap;
 mod part;
 mod producers;
 mod promotion;
@@ -284,7 +285,7 @@ impl Queue {
     pub(crate) fn due_ms(&self) -> Option<TimestampMs> {
         let lease = self.messages.leases().first_deadline().map(|(due, _)| due);
         let delay = self.messages.delayed().first().map(|(due, _)| due);
-        let expiry = self.first_expiry().map(|(due, _)| due);
+        let expiry = self.next_expiry().map(|(due, _)| due);
         let consumer = self.consumers.first_due().map(|(due, _)| due);
         let trial = self.consumers.first_trial_end_ms();
         let results = self.consumers.first_results_expiry_ms();
@@ -300,8 +301,11 @@ impl Queue {
         let own =
             [self.forget_due_ms(0), self.retain_due_ms(), self.idle_expiry_due_ms(), at_once.then_some(0)];
         let first = [lease, delay, expiry, consumer, trial, results].into_iter().chain(own).flatten().min();
-        let Some((hold_ms, _)) = self.consumers.first_hold_deadline() else { return first };
-        Some(first.map_or(hold_ms, |first| first.min(hold_ms)))
+        if !self.consumers.has_holds() && !self.consumers.has_waits() {
+            return first;
+        }
+        let rare = self.consumers.first_hold_deadline().into_iter().chain(self.consumers.waits().next());
+        rare.map(|(due, _)| due).chain(first).min()
     }
 
     /// The wall-clock time of the queue's next wall-clock timer.

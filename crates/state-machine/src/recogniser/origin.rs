@@ -29,6 +29,19 @@ pub struct Origin {
 }
 
 impl QueueEntry {
+    /// Like [`Origin::is_of_gateway`], but a name alone does not count. Kafka annotates its partitions, and
+    /// all queues of SQS count every delivery.
+    pub(crate) fn has_mark_of_gateway(&self) -> bool {
+        has_word_of_gateway(&self.annotations)
+            || match &self.declaration {
+                Some(declaration) => !declaration.gateway.is_empty(),
+                None => {
+                    (self.name.ends_with(SQS_FIFO_SUFFIX) && self.settings.count_all_deliveries)
+                        || self.settings.fair_by == SQS_TENANT_HEADER
+                }
+            }
+    }
+
     /// What the row is to a gateway.
     #[must_use]
     pub fn origin(&self) -> Origin {

@@ -19,7 +19,9 @@ type UsesFeature = fn(Table, &Bytes) -> Result<bool, LoadError>;
 
 /// Each feature, and its name in an error.
 const FEATURES: &[(Feature, &str, UsesFeature)] = &[
+    (Feature::BacklogStates, "the timers of subscriptions' backlogs", has_timed_messages),
     (Feature::EffectivePriorities, "negative priorities", has_negative_priorities),
+    (Feature::Redeclarations, "queues that were declared again", is_redeclared),
     (Feature::Declarations, "the traits that gateways declare", has_declared_traits),
     (Feature::GroupModes, "group modes and ordered acks", needs_group_modes_level),
     (Feature::Ends, "fixed expiries, retroactive settings and dead letters at a receive", needs_ends_level),
@@ -73,6 +75,14 @@ fn needs_ends_level(table: Table, value: &Bytes) -> Result<bool, LoadError> {
         }
         _ => false,
     })
+}
+
+fn has_timed_messages(table: Table, value: &Bytes) -> Result<bool, LoadError> {
+    Ok(table == Table::Queue && decode::<QueueRow>(value, "queue row")?.timed_end != 0)
+}
+
+fn is_redeclared(table: Table, value: &Bytes) -> Result<bool, LoadError> {
+    Ok(table == Table::Queue && decode::<QueueRow>(value, "queue row")?.is_redeclared)
 }
 
 fn has_declared_traits(table: Table, value: &Bytes) -> Result<bool, LoadError> {

@@ -104,6 +104,23 @@ pub struct ConsumerRow {
     /// Machine time; 0 = no segment expires.
     #[prost(uint64, tag = "71")]
     pub results_expire_ms: TimestampMs,
+    /// The queue's wait for the consumer, after the cluster has ended its stream.
+    #[prost(message, optional, boxed, tag = "90")]
+    pub wait: Option<Box<WaitRow>>,
+}
+
+/// A queue's wait for a consumer whose stream the cluster has ended. Stored.
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+pub struct WaitRow {
+    /// Messages whose time to live ends after this machine time do not expire during the wait.
+    #[prost(uint64, tag = "1")]
+    pub since_ms: TimestampMs,
+    /// End of the wait, machine time.
+    #[prost(uint64, tag = "2")]
+    pub until_ms: TimestampMs,
+    /// The consumer has its stream and its credit again, and is working off what waited for it.
+    #[prost(bool, tag = "3")]
+    pub is_back: bool,
 }
 
 /// The hold of a consumer on an ordering group. Stored.

@@ -24,7 +24,7 @@ pub struct RecordLogRow {
     /// The first message that is compacted; 0 = compaction was not turned on after the creation.
     #[prost(uint64, tag = "6")]
     pub compacted_from: Sequence,
-    /// The offset after those that the last promotion has skipped; 0: there was none.
+    /// The offset after those that the last promotion below feature level 11 has skipped; 0: there was none.
     #[prost(uint64, tag = "7")]
     pub gap_end: u64,
     /// Subscriptions and compaction have not been given the messages from here on; 0 = they have all.
@@ -45,6 +45,23 @@ pub struct RecordLogRow {
     /// The sequence after the last message that was withheld for long.
     #[prost(uint64, tag = "13")]
     pub postponed_end: Sequence,
+}
+
+/// The sequences and offsets that a topic has skipped for a [gap](crate::history_gap). Stored.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct GapRow {
+    /// The first skipped sequence.
+    #[prost(uint64, tag = "1")]
+    pub sequence_start: Sequence,
+    /// The sequence after the skipped ones.
+    #[prost(uint64, tag = "2")]
+    pub sequence_end: Sequence,
+    /// The first skipped offset.
+    #[prost(uint64, tag = "3")]
+    pub offset_start: Offset,
+    /// The offset after the skipped ones.
+    #[prost(uint64, tag = "4")]
+    pub offset_end: Offset,
 }
 
 /// The records of a message. Without this, a message is one record at the offset `sequence - 1`. Stored.

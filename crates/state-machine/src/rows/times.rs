@@ -37,6 +37,10 @@ pub(crate) fn shifted(table: Table, value: &Bytes, by_ms: i64) -> Result<Bytes, 
             shift(&mut row.until_ms);
             shift(&mut row.results_expire_ms);
             row.hold.iter_mut().for_each(|hold| shift(&mut hold.deadline_ms));
+            if let Some(wait) = &mut row.wait {
+                shift(&mut wait.since_ms);
+                shift(&mut wait.until_ms);
+            }
         }),
         Table::Dedup | Table::SendRequests | Table::ReceiveRequests => {
             change(value, |row: &mut IdWindowRow| {

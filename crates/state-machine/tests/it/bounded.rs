@@ -243,7 +243,7 @@ fn a_receive_of_a_consumer_that_is_given_up_and_not_yet_swept_gets_leases_that_h
             consumer: id(consumer),
             incarnation: 1,
             clean: false,
-            process_gone: false,
+            ..Detach::default()
         })
     };
     driver.apply(vec![detach(1), detach(2)]);

@@ -10,6 +10,7 @@ use phalanx_state_machine::command::{
     Receive, Restore, RestoreNext, Send, Settle, SettleAction, SettleItem, StepMove, Tick, TokenRange,
     Transfer, TransferMessage, Transferred, UpdateQueue,
 };
+use phalanx_state_machine::history_gap::{HistoryGap, TOKENS_PER_EPOCH};
 use phalanx_state_machine::machine::{MachineKind, TransferRoute};
 use phalanx_state_machine::promotion::{self, Promotion};
 use phalanx_state_machine::reply::{Delivery, Reply};
@@ -44,6 +45,7 @@ fn put_of(entry: &QueueEntry) -> PutQueue {
         start,
         first_token: limits::first_token(uid),
         declared_traits: None,
+        gap_ms: 0,
     }
 }
 
@@ -218,7 +220,8 @@ impl Region {
         let inventories: BTreeMap<_, _> = (1..=SHARDS).map(|id| (id, self.machine(id).inventory())).collect();
         let (changes, losses) =
             promotion::plan(self.machine(0).catalog_state().unwrap(), &inventories, put_of);
-        let changes = Promotion { cluster: Bootstrap { cluster: id(78), ..plan(SHARDS) }, ..changes };
+        let gap = Some(HistoryGap::new(self.machine(0).catalog_state().unwrap().history_gap(), 0, 0));
+        let changes = Promotion { cluster: Bootstrap { cluster: id(78), ..plan(SHARDS) }, gap, ..changes };
         for (driver, rows) in &mut self.groups {
             check_and_reload(driver, rows);
             driver.machine.promote(&changes);
@@ -414,7 +417,7 @@ fn a_token_of_the_first_region_settles_nothing_not_even_late_and_new_ones_are_hi
         ..SettleItem::default()
     };
     driver.one(CommandKind::Settle(Settle { uid: 1, consumer: id(1), items: vec![ack] }));
-    assert!(receive(&mut driver, 2).token > old + promotion::TOKENS_PER_EPOCH);
+    assert!(receive(&mut driver, 2).token > old + TOKENS_PER_EPOCH);
 }
 
 #[test]

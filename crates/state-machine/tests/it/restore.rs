@@ -6,8 +6,10 @@ use phalanx_state_machine::command::{
     Attach, CommandKind, DeliveryOptions, Inbox, NewMessage, PutQueue, QueueKind, QueueSettings, Receive,
     Restore, RestoreNext, RestoredRow, Send, Settle, SettleAction, SettleItem, Source, Tick, TokenRange,
 };
+use phalanx_state_machine::history_gap::HistoryGap;
 use phalanx_state_machine::invariants;
 use phalanx_state_machine::machine::{Machine, MachineKind};
+use phalanx_state_machine::promotion::Promotion;
 use phalanx_state_machine::reply::{Delivery, Payload, Rejection, Reply};
 use phalanx_state_machine::restore::Translator;
 use prost::Message as _;
@@ -75,12 +77,14 @@ pub struct Replicas {
     /// Mostly without payloads in memory, so that its messages are packed.
     pub restarting: Machine,
     pub rows: Rows,
+    /// See [`Restore::gap_ms`].
+    gap_ms: u64,
 }
 
 impl Replicas {
     pub fn new(kind: MachineKind, now_ms: u64) -> Self {
         let steady = Driver { now_ms, ..Driver::new(kind) };
-        Self { steady, restarting: Machine::new(kind), rows: Rows::default() }
+        Self { steady, restarting: Machine::new(kind), rows: Rows::default(), gap_ms: 0 }
     }
 
     /// Takes a checkpoint of the replica that restarts. A sweep also deletes what earlier ones have left.
@@ -130,7 +134,7 @@ impl Replicas {
             }
         }
         let CommandKind::Restore(last) = step(number + 1, &[], RestoreNext::Complete) else { unreachable!() };
-        let last = CommandKind::Restore(Restore { dropped: dropped.to_vec(), ..last });
+        let last = CommandKind::Restore(Restore { dropped: dropped.to_vec(), gap_ms: self.gap_ms, ..last });
         for _ in 0..2 {
             assert_eq!(self.apply(last.clone(), random), Reply::Done);
         }
@@ -203,6 +207,65 @@ fn whatever_a_shard_holds_comes_back_over_restarts_and_repeated_steps() {
         invariants::check(&replicas.steady.machine).unwrap_or_else(|why| panic!("seed {seed}: {why}"));
     }
     assert!(restored > 100, "{restored} queues: the histories make none");
+}
+
+#[test]
+fn whatever_a_shard_holds_works_on_behind_a_gap() {
+    for seed in 0..env_number("PHALANX_RESTORE_HISTORIES", HISTORIES) {
+        let random = &mut Rng::new(seed);
+        let mut source = full();
+        let next_command = |random: &mut Rng| {
+            let is_usable = |one: &CommandKind| match one {
+                CommandKind::Restore(_) => false,
+                // No binding has a subscription as its target.
+                CommandKind::Transfer(transfer) if !transfer.from_queue && transfer.uid > TOPIC => false,
+                _ => !names_unknown_uid(one),
+            };
+            std::iter::repeat_with(|| wild::command(random)).find(is_usable).unwrap()
+        };
+        let mut stored = Rows::default();
+        let mut history = Vec::new();
+        for step in 0..150 {
+            source.now_ms += random.below(500);
+            let command = next_command(random);
+            if !matches!(source.one(command.clone()), Reply::Rejected(_)) {
+                history.push((step, command));
+            }
+            invariants::check(&source.machine)
+                .unwrap_or_else(|why| panic!("seed {seed}, step {step}: {why}, after {history:?}"));
+            if step % 30 == 10 {
+                let gap = Some(HistoryGap::new(None, wild::number(random), 0));
+                source.machine.promote(&Promotion { gap, ..Promotion::default() });
+                invariants::check(&source.machine)
+                    .unwrap_or_else(|why| panic!("seed {seed}, gap {step}: {why}, after {history:?}"));
+            }
+        }
+        stored.checkpoint(&mut source.machine, true);
+        assert_eq!(stored.load(KIND).unwrap().digest(), source.machine.digest(), "seed {seed}");
+        let rows = backup_after(stored, &mut source.machine, source.now_ms);
+        let mut replicas =
+            Replicas { gap_ms: 1 + random.below(1 << 30), ..Replicas::new(KIND, source.now_ms) };
+        replicas.restore(&rows, &[], random);
+        invariants::check(&replicas.steady.machine).unwrap_or_else(|why| panic!("seed {seed}: {why}"));
+    }
+}
+
+#[test]
+fn a_later_restore_of_the_same_backup_is_ahead_of_all_that_the_first_can_have_given() {
+    let mut old = full();
+    let now_ms = old.now_ms;
+    let rows = backup(&mut old.machine, now_ms);
+    let next_numbers = |age_ms| {
+        let gap_ms = HistoryGap::new(None, age_ms, 0).span_ms;
+        let mut replicas = Replicas { gap_ms, ..Replicas::new(KIND, now_ms) };
+        replicas.restore(&rows, &[], &mut Rng::new(age_ms));
+        let info = |uid| replicas.steady.machine.queue_info(UIDS_ABOVE + uid).unwrap();
+        assert_eq!(info(QUEUE).leased_count, 0);
+        [info(QUEUE).next_sequence, info(QUEUE).next_token, info(TOPIC).next_sequence, info(ALL).next_token]
+    };
+    for (first, second) in next_numbers(5_000).into_iter().zip(next_numbers(6_000)) {
+        assert!(second > first + 1_000_000, "a million in the second between them: {first}, {second}");
+    }
 }
 
 fn put(uid: u64, kind: QueueKind, source: Option<Source>) -> CommandKind {

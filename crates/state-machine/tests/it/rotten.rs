@@ -66,7 +66,7 @@ fn random_change(rng: &mut Rng) -> CommandKind {
             consumer: who(rng),
             incarnation: 1 + rng.below(3),
             clean: rng.chance(50),
-            process_gone: false,
+            ..Detach::default()
         }),
         _ => {
             let action = [SettleAction::Ack, SettleAction::Nack, SettleAction::Reject][rng.below(3) as usize];

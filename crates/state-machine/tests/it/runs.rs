@@ -153,7 +153,7 @@ impl History {
                     consumer: id(consumer),
                     incarnation,
                     clean,
-                    process_gone: false,
+                    ..Detach::default()
                 })
             }
             11 => {

@@ -336,6 +336,7 @@ fn of_a_restore(rng: &mut Rng) -> CommandKind {
                     _ => None,
                 })
                 .collect(),
+            gap: None,
         }),
     }
 }
@@ -355,6 +356,7 @@ fn any_but_restores(rng: &mut Rng) -> CommandKind {
             source: rng.chance(30).then(|| source(rng)),
             start: rng.chance(30).then(|| place(rng)),
             declared_traits: rng.chance(50).then(|| rng.below(1 << 17) as u32),
+            gap_ms: if rng.chance(20) { number(rng) } else { 0 },
         }),
         3 => CommandKind::DropQueue(DropQueue { uid: uid(rng), inboxes_digest: rng.chance(30).then_some(0) }),
         4 => purge(rng),
@@ -368,7 +370,7 @@ fn any_but_restores(rng: &mut Rng) -> CommandKind {
             consumer: who(rng),
             incarnation: number(rng),
             clean: rng.chance(50),
-            process_gone: false,
+            ..Detach::default()
         }),
         9 => CommandKind::SetWindow(SetWindow {
             uid: uid(rng),
@@ -671,6 +673,7 @@ fn restore(rng: &mut Rng) -> CommandKind {
         next: rng.below(4) as i32,
         dropped: (0..rng.below(2)).map(|_| uid(rng)).collect(),
         by_wall_clock: rng.chance(50),
+        gap_ms: number(rng),
     })
 }
 

@@ -165,8 +165,9 @@ impl Channel {
             self.consumers.add(opened.map_err(|error| self.refusal(&queue, error))?);
         }
         let BasicConsume { consumer_tag: tag, no_ack, exclusive, arguments, .. } = method.clone();
-        let of_node = self.connection.gateway.settings.consumer_timeout();
-        let timeout = self.connection.session.queues().consumer_timeout(&queue, status.timeout, of_node);
+        let of_node = self.connection.gateway.settings.consumer_timeout(status.is_quorum);
+        let timeout =
+            self.connection.session.queues().consumer_timeout(&queue, status.timeout, of_node).or(of_node);
         let name = queue.clone();
         let info =
             ConsumerInfo { id, tag, queue, no_ack, exclusive, prefetch: self.prefetch, arguments, timeout };

@@ -112,7 +112,7 @@ impl Channel {
             return if exists { Ok(declared) } else { Err(session.queues().not_found(queue)) };
         }
         let status = if method.passive {
-            session.queues().check(&self.queue_name(queue.clone())?).await?
+            session.queues().declare_passively(&self.queue_name(queue.clone())?).await?
         } else {
             session
                 .queues()

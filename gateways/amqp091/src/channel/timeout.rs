@@ -8,16 +8,18 @@ use super::{Channel, precondition_failed};
 use crate::codec::MethodId;
 use crate::error::ReplyError;
 use crate::limits::UNACKED_MAX;
+use crate::topology::DeclaredTimeout;
 
 /// How often a channel that holds deliveries looks at their age. RabbitMQ does so once a minute.
 pub(super) const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 impl Channel {
     pub(super) fn check_consumer_timeout(&mut self) -> Result<(), ReplyError> {
-        let of_node = self.connection.gateway.settings.consumer_timeout();
         let queues = self.connection.session.queues();
         let mut seen = HashSet::new();
         for oldest in self.unacked.values().filter(|unacked| seen.insert(&unacked.queue)) {
+            let is_quorum = oldest.timeout.is_some_and(DeclaredTimeout::is_quorum);
+            let of_node = self.connection.gateway.settings.consumer_timeout(is_quorum);
             let timeout = queues.consumer_timeout(&oldest.queue, oldest.timeout, of_node).or(of_node);
             if let Some(timeout) = timeout.filter(|timeout| oldest.delivered_at.elapsed() > *timeout) {
                 self.current_method = MethodId::default();

@@ -66,7 +66,8 @@ impl Transaction {
     /// here.
     fn begin_atomic(&self, session: &Session) -> Result<phalanx_client::Transaction, ReplyError> {
         if !self.copies().any(|(target, _)| target.is_delay_queue()) {
-            return Ok(session.client().transaction());
+            // A queue may move before the commit, and the channel's next publish must not overtake it.
+            return Ok(session.client().transaction().await_arrival());
         }
         for (target, _) in self.copies().filter(|(target, _)| !target.is_delay_queue()) {
             session.check_commit_step(AccessAction::Send, &target.queue)?;

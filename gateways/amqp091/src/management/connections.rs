@@ -200,13 +200,12 @@ fn consumers(
     queue: Option<&str>,
     activities: Option<&Activities>,
 ) -> Vec<Value> {
-    let default_timeout = call.gateway.settings().consumer_timeout().filter(|_| !connection.is_amqp10());
     let mut items = Vec::new();
     for channel in connection.channels() {
         let consumers =
             channel.consumers.iter().filter(|consumer| queue.is_none_or(|queue| *queue == *consumer.queue));
         items.extend(consumers.map(|consumer| {
-            let timeout = consumer.timeout.or(default_timeout).unwrap_or(NO_TIMEOUT);
+            let timeout = consumer.timeout.unwrap_or(NO_TIMEOUT);
             let status = activities
                 .map_or(UNKNOWN, |known| consumer.id.and_then(|id| known.get(&id).copied()).unwrap_or(UP));
             json!({

@@ -58,7 +58,7 @@ pub(super) async fn declare(session: &Session, name: &str, fields: &Fields) -> R
 
 /// The members that a file of definitions has.
 pub(super) fn definition(session: &Session, exchange: &Exchange) -> Value {
-    merged(json!(exchange), json!({ "vhost": session.vhost() }))
+    merged(json!(Exchange { is_redeclared: false, ..exchange.clone() }), json!({ "vhost": session.vhost() }))
 }
 
 fn describe(session: &Session, exchange: &Exchange) -> Value {

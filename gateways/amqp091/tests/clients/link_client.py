@@ -4,6 +4,7 @@ Proton's blocking client grants credit by itself, and writes frames in another o
 """
 
 import itertools
+import time
 
 import proton
 from frame_client import Refused, Wire
@@ -28,6 +29,8 @@ class LinkConnection(Wire):
         self.wait(lambda: self.endpoint.state & Endpoint.REMOTE_ACTIVE)
 
     def flush(self):
+        """Also sends an empty frame if the broker's idle timeout needs one."""
+        self._transport.tick(time.monotonic())
         while (size := self._transport.pending()) > 0:
             self.socket.sendall(self._transport.peek(size))
             self._transport.pop(size)

@@ -212,7 +212,9 @@ class Generator:
             limits |= self._themed("limits", max_length_bytes=self.choice([0, *range(40, 140, 10)]))
         if self.is_quorum:
             # With `reject-publish`, RabbitMQ's quorum queues take more than their limit.
-            return limits | self._some(delivery_limit=self.random.randrange(3))
+            delivery_limit = self._some(delivery_limit=self.random.randrange(3))
+            # RabbitMQ 4.2 counts a link's releases towards this limit.
+            return limits if self.links else limits | delivery_limit
         # RabbitMQ keeps the rest of a commit that a full queue refuses.
         if "transactions" in self.themes:
             return limits

@@ -45,6 +45,15 @@ class Host:
             self._channels[connection].call(Confirm.Select())
         return self._channels[connection]
 
+    def reconnect(self):
+        """Replaces all connections. RabbitMQ confirms their end, and Phalanx's node is gone."""
+        for connection in self._channel.connection, *self.connections.values():
+            connection.close() if self.is_original else connection.socket.close()
+        self.connections.clear()
+        self._channels.clear()
+        self._channel = Connection(self.broker).channel(self._take_dead_letter)
+        self._channel.call(Basic.Consume(queue="dead", no_ack=True))
+
     def await_quorum_queues(self):
         """RabbitMQ's quorum queues share one log, so this command is written after all earlier ones."""
         self._channel.call(Basic.Get(queue="fence", no_ack=True))
@@ -53,6 +62,11 @@ class Host:
         for queue in [*EXPIRING, "dead"]:
             declare = Queue.Declare(queue=queue, passive=True)
             wait_until(f"{queue} is empty", lambda: not self._channel.call(declare).message_count)
+
+    def keep_alive(self):
+        """The connections of 0-9-1 have no heartbeats."""
+        if links := self.connections.get("links"):
+            links.flush()
 
     def poll(self):
         for connection in self._channel.connection, *self.connections.values():

@@ -7,8 +7,9 @@ from functools import partial
 
 from frame_client import Refused
 from link_client import Link
-from phalanx_harness.differential import Eventually
-from pika.spec import Basic, Queue, Tx
+from phalanx_harness import wait_until
+from phalanx_harness.differential import Eventually, Inconclusive
+from pika.spec import Basic, Confirm, Queue, Tx
 from program_generator import LINKS
 from program_messages import LABEL_BYTES, content, describe, describe_transfer, message_of
 from program_state import Consumer, Declared
@@ -22,17 +23,24 @@ OUTCOMES = {"ack": Delivery.ACCEPTED, "reject": Delivery.REJECTED, "requeue": De
 #: What `expired` and `scheduled` put into a message, in seconds. RabbitMQ heeds neither.
 PAST_S = 1_600_000_000
 FUTURE_S = int(time.time()) + 86_400
+STREAM_PAUSE_S = 0.005
+STREAM_COUNT_MIN = 10
+STREAM_COUNT_MAX = 3000
 
 
 class Session(TopologySteps):
     """The steps with messages. A `place` picks one of the deliveries or consumers that exist then."""
 
-    def __init__(self, host, run):
-        super().__init__(host, run)
+    def __init__(self, host, run, stream_counts):
+        """`stream_counts` carries the length of each stream from Phalanx's session to RabbitMQ's."""
+        super().__init__(host, run.name)
+        self._surroundings = run.surroundings
+        self._stream_counts = stream_counts
         self._numbers = itertools.count()
         self._tags = (f"consumer{number}" for number in itertools.count())
         self._consumers = {}
         self._senders = {}
+        self._streamed = set()
         #: The open transaction: the numbers of its messages, the queues at that time, and what it settles.
         self._uncommitted = []
         self._targets = set()
@@ -60,6 +68,33 @@ class Session(TopologySteps):
 
     def expire(self, **options):
         return self.publish("", "timed", expiration="5", **options)
+
+    def stream(self, queue, target, size=LABEL_BYTES):
+        """Publishes steadily for as long as a disturbance lasts. A consumer of `target` must have room for all."""
+        consumers = self.state.consumers_of(self.state.queues.get(target))
+        if queue not in self.state.queues or not consumers:
+            return SKIPPED
+        self.affected.add(target)
+        channel = self.host.connection(0).channel()
+        channel.call(Confirm.Select())
+        count = 0
+        while self._streams_on(count):
+            count += 1
+            self.state.published.append(number := next(self._numbers))
+            self._streamed.add(number)
+            channel.send(Basic.Publish(0, "", self.named(queue)), *content(f"{self.run} {number}", size, {}, None))
+            time.sleep(STREAM_PAUSE_S)
+            self.host.poll()
+        confirms = {}
+        while len(confirms) < count:
+            reply = channel.reply()
+            for tag in range(1 if reply.multiple else reply.delivery_tag, reply.delivery_tag + 1):
+                confirms.setdefault(tag, reply.NAME)
+        channel.close()
+        refused = sorted(tag for tag, name in confirms.items() if name != Basic.Ack.NAME)
+        if self.host.is_original:
+            wait_until("all have arrived", lambda: self._event_count() + len(refused) >= count)
+        return {"refused": refused}
 
     def transfer(self, exchange, key, size=LABEL_BYTES, padding=0, expired=False, scheduled=False, **fields):
         """Publishes over AMQP 1.0."""
@@ -224,6 +259,34 @@ class Session(TopologySteps):
         if connection in self.host.connections:
             self.host.connections.pop(connection).close()
 
+    def avoid_races(self):
+        """Leaves the clients only what has one right outcome if they all lose their connections at once."""
+        if self.state.can_close(*self.readers):
+            return
+        self.affected.update(self.state.queues)
+        self.rollback()
+        for queue in self.state.queues:
+            self.purge(queue) if self._is_open_to("last", queue) else None
+        # From the lowest priority up, so that no other consumer takes over.
+        for consumer in sorted(self.state.consumers[::-1], key=lambda one: one.priority):
+            if consumer.reader not in LINKS:
+                self.cancel(self.state.consumers.index(consumer))
+        for _ in list(self.state.held):
+            self.settle("ack")
+
+    def reconnect(self):
+        """Follows a crash, which must have the same effects as if the clients had closed their connections."""
+        if not self.state.can_close(*self.readers):
+            raise Inconclusive("the clients' connections could end in several orders")
+        for reader in list(self.readers):
+            self.forget(reader)
+        for queue in self.state.queues.values():
+            queue.is_abandoned |= queue.owner is not None
+        self.affected.update(self.state.queues)
+        self.checks_held = True
+        self._senders.clear()
+        self.host.reconnect()
+
     def drain(self):
         """Takes all that is ready. Nothing else may be left but what the clients hold."""
         self.affected.update(self.state.queues)
@@ -276,6 +339,18 @@ class Session(TopologySteps):
         self.state.published.append(number)
         self.affect(consumer for consumer in self.state.consumers if exchange or consumer.queue.name == key)
 
+    def _streams_on(self, count):
+        if self.host.is_original:
+            return count < self._stream_counts[-1]
+        if count < STREAM_COUNT_MIN or (count < STREAM_COUNT_MAX and self._surroundings.is_disturbed()):
+            return True
+        self._stream_counts.append(count)
+        return False
+
+    def _event_count(self):
+        self.host.poll()
+        return sum(map(len, self.events.values()))
+
     def _end_transaction(self):
         for held in self._staged:
             held.staged = None
@@ -288,9 +363,15 @@ class Session(TopologySteps):
         reply = channel.call(Basic.Get(queue=self.named(queue), no_ack=not holder))
         if isinstance(reply, Basic.GetEmpty):
             return None
-        message = describe(reply)
+        message = self._describe(reply)
         self.state.take(message, holder and reply.delivery_tag, holder, self.state.queues[queue])
         return message | {"left": reply.message_count}
+
+    def _describe(self, method):
+        message = describe(method)
+        if message["number"] in self.state.released and "x-acquired-count" in message["headers"]:
+            message["headers"]["x-delivery-count"] = message["headers"].pop("x-acquired-count")
+        return message
 
     def _dispose(self, delivery, how, is_modified, failed=False, annotation_bytes=0):
         self.checks_held = True
@@ -305,7 +386,7 @@ class Session(TopologySteps):
     def _on_method(self, method):
         consumer = self._consumers[method.consumer_tag]
         if isinstance(method, Basic.Deliver):
-            self._take(consumer, None if consumer.no_ack else method.delivery_tag, describe(method))
+            self._take(consumer, None if consumer.no_ack else method.delivery_tag, self._describe(method))
             return
         self.events.setdefault(consumer.tag, []).append("cancelled")
         if consumer in self.state.consumers:
@@ -318,7 +399,9 @@ class Session(TopologySteps):
         self._take(consumer, delivery, described)
 
     def _take(self, consumer, handle, message):
-        self.events.setdefault(consumer.tag, []).append(message)
+        # A report has room for the numbers of a stream, but not for its messages.
+        is_brief = message["number"] in self._streamed and not message.get("redelivered")
+        self.events.setdefault(consumer.tag, []).append(message["number"] if is_brief else message)
         self.state.take(message, handle, consumer.reader, consumer.queue, consumer)
 
     def _dead_letters_by_way(self):

@@ -6,6 +6,8 @@ A session skips such a step. Both sides skip the same ones, because their outcom
 from dataclasses import dataclass, field
 from typing import Any, Optional
 
+from proton import Delivery
+
 SETTLEMENTS = "ack", "reject", "requeue"
 
 
@@ -73,6 +75,8 @@ class State:
         self.published = []
         #: The numbers of the messages whose `delivery-count` may differ, as the table of differences says.
         self.counted_differently = set()
+        #: Those that a link has returned. Over 0-9-1, Phalanx counts that in another header.
+        self.released = set()
         self.has_limiting_policy = False
 
     def consumers_of(self, queue):
@@ -93,6 +97,8 @@ class State:
         for held in deliveries:
             if how == "reject" or (how == "requeue" and not is_outcome):
                 self.counted_differently.add(self.published[held.position])
+            if how == "requeue" and isinstance(held.handle, Delivery):
+                self.released.add(self.published[held.position])
             self.held.remove(held)
             if how == "requeue":
                 held.queue.returned.add(held.position)

@@ -15,6 +15,8 @@ class TopologySteps(Observer):
     def queue(self, name, connection=0, auto_delete=False, exclusive=False, **options):
         """The options are arguments: `max_length` stands for `x-max-length`."""
         arguments = {"x-" + key.replace("_", "-"): value for key, value in options.items()}
+        for key in arguments.keys() & {"x-dead-letter-exchange", "x-dead-letter-routing-key"}:
+            arguments[key] = self.named(arguments[key])
         return self.declare(Declared(name, arguments, auto_delete, connection if exclusive else None), connection)
 
     def declare(self, queue, connection):

@@ -1,6 +1,7 @@
 """Both brokers take each step of a program before either takes the next."""
 
 import secrets
+from collections import deque
 from contextlib import contextmanager
 from dataclasses import replace
 from functools import partial
@@ -12,6 +13,8 @@ from program_session import Session
 
 #: Deliveries and dead letters have no reply to wait for. A difference counts if it lasts this long, seconds.
 AGREE_S = 30
+#: After a crash, messages that were fetched with `basic.get` return within 60 s.
+CRASH_AGREE_S = 90
 
 
 def _omits_annotated_headers(difference):
@@ -44,13 +47,19 @@ class Comparison:
 
     def __call__(self, program, run):
         hosts = self._borrow()
-        sides = [partial(_side, host) for host in hosts]
+        run.surroundings.namespace = hosts[1].broker.vhost
+        run.surroundings.keep_alive = lambda: [host.keep_alive() for host in hosts]
+        stream_counts = deque()
+        sides = [partial(_side, host, stream_counts) for host in hosts]
+        has_crash = any(step.verb == "reconnect" for step in program)
+        agree_s = CRASH_AGREE_S if has_crash else AGREE_S
         try:
-            yield from AgainstServer(*sides, lockstep=True, agree_s=AGREE_S)(program, run)
+            yield from AgainstServer(*sides, lockstep=True, agree_s=agree_s)(program, run)
             if program[-1].verb == "dead_letters" and not run.is_shrinking:
                 self._agreed[run.name] = program
         except GeneratorExit:
-            self._idle.append(hosts)
+            # A crash that is still to come would end their connections.
+            _remove(hosts) if has_crash else self._idle.append(hosts)
             raise
         except Exception:
             # A reply may still be on its way, so no other program can use these connections.
@@ -81,8 +90,8 @@ class Comparison:
 
 
 @contextmanager
-def _side(host, run):
-    session = Session(host, run.name)
+def _side(host, stream_counts, run):
+    session = Session(host, run, stream_counts)
     try:
         yield session
     except GeneratorExit:

@@ -6,11 +6,13 @@ metrics count all traffic since the start, and permissions are compared before o
 
 import json
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
+import program_disturbances
 import pytest
-from phalanx_harness import ADMINISTRATOR, NODES, PASSWORD, Login, SecuredCluster, wait_until
-from phalanx_harness.differential import Options, replay, search
+from phalanx_harness import ADMINISTRATOR, NODES, PASSWORD, Cluster, Login, SecuredCluster, wait_until
+from phalanx_harness.differential import Disturbed, Options, replay, search
 from pika.exceptions import ChannelClosedByBroker
 from proton import LinkException
 from proton_client import Client, attempt
@@ -21,6 +23,9 @@ from same_programs import rabbitmq_judge
 from same_users import ACTIONS, SECRET, USERS, export, has_ended, rights
 
 UNAUTHORIZED = "amqp:unauthorized-access"
+GATEWAY = "management_listen = '127.0.0.1:{second_port}'\n[gateway.amqp10]\nlisten = '{address}'"
+PROGRAMS = Path(__file__).with_name("programs")
+DISTURBED = Options(programs=128, jobs=8, starts_per_s=10, shrink=2)
 
 
 @pytest.fixture(scope="module")
@@ -32,10 +37,9 @@ def original():
 @pytest.fixture(scope="module")
 def nodes(phalanx, pytestconfig, original):
     """Starts after RabbitMQ listens, or both could pick the same ports."""
-    api = "management_listen = '127.0.0.1:{second_port}'\n[gateway.amqp10]\nlisten = '{address}'"
     # The small write-ahead log of other tests would not take the largest body.
     layout = {"nodes": NODES[:1] if pytestconfig.option.one_node else NODES, "shards": 2, "wal": ""}
-    with SecuredCluster(phalanx, gateway="amqp", gateway_config=api, audit_file=True, **layout) as nodes:
+    with SecuredCluster(phalanx, gateway="amqp", gateway_config=GATEWAY, audit_file=True, **layout) as nodes:
         yield nodes
 
 
@@ -71,6 +75,17 @@ def mixed(original, ours):
     for broker in original, ours[0]:
         broker.api("PUT", "vhosts/mixed")
     return [replace(broker, vhost="mixed") for broker in [original, *ours]]
+
+
+@pytest.fixture
+def disturbed(phalanx, original):
+    def judge(nodes):
+        return rabbitmq_judge(original, Broker(nodes.gateway_ports[1], nodes.second_ports[1], nodes.second_ports[1]))
+
+    cluster = partial(Cluster, phalanx, gateway="amqp", gateway_config=GATEWAY, wal="")
+    return Disturbed(
+        program_disturbances.generate, cluster, judge, program_disturbances.level, program_disturbances.interrupt
+    )
 
 
 def logged_in(broker, user, password=SECRET):
@@ -199,9 +214,23 @@ def test_clients_of_both_protocols_see_the_same_as_with_rabbitmq(mixed, scenario
 
 def test_saved_programs_have_the_same_outcomes(original, ours):
     with rabbitmq_judge(original, ours[0]) as judge:
-        replay(judge, Path(__file__).parent / "programs", Options(jobs=4)).check()
+        replay(judge, PROGRAMS, Options(jobs=4)).check()
 
 
 def test_random_programs_have_the_same_outcomes(original, ours):
     with rabbitmq_judge(original, ours[0]) as judge:
         search(judge, Options(programs=60, jobs=4)).check()
+
+
+def test_saved_disturbances_change_no_outcome(disturbed):
+    replay(disturbed, PROGRAMS / "disturbed").check()
+
+
+@pytest.mark.slow
+def test_disturbed_programs_have_the_same_outcomes(disturbed):
+    search(disturbed, DISTURBED).check()
+
+
+@pytest.mark.slow
+def test_programs_with_kills_have_the_same_outcomes(disturbed):
+    search(replace(disturbed, kills=True), DISTURBED).check()

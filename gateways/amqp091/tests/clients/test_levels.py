@@ -1,7 +1,10 @@
 """A node tells its gateways the feature level of the cluster, at its start and when it rises."""
 
+from contextlib import closing
+
 import pika
-from phalanx_harness import Cluster, wait_until
+from phalanx_harness import TIMEOUT_S, Cluster, wait_until
+from proton.utils import BlockingConnection
 
 #: From the next level on, a dead-letter exchange keeps the private headers of other protocols.
 FIRST_LEVEL = 10
@@ -29,3 +32,18 @@ def test_a_gateway_has_the_level_when_an_upgrade_returns_and_after_a_restart(pha
         cluster.kill(1)
         cluster.restart(1)
         assert keeps_private_headers(cluster, "restarted")
+
+
+def test_a_released_message_of_a_quorum_queue_comes_again_at_each_level(phalanx):
+    gateways = {"gateway": "amqp", "gateway_config": "[gateway.amqp10]\nlisten = '{address}'"}
+    with Cluster(phalanx, nodes=(1,), shards=1, first_level=FIRST_LEVEL, **gateways) as cluster:
+        address = cluster.gateway_addresses[1]
+        with pika.BlockingConnection(pika.URLParameters(f"amqp://{address}")) as connection:
+            connection.channel().queue_declare("jobs", durable=True, arguments={"x-queue-type": "quorum"})
+        cluster.ask("send", "jobs", "body")
+        for _ in cluster.each_level():
+            with closing(BlockingConnection(address, timeout=TIMEOUT_S)) as connection:
+                receiver = connection.create_receiver("/queues/jobs")
+                for _ in range(25):
+                    receiver.receive()
+                    receiver.release(delivered=False)

@@ -254,7 +254,7 @@ async fn a_higher_priority_takes_over_from_the_active_consumer_only_in_a_quorum_
 async fn a_delivery_that_is_held_for_too_long_closes_its_channel_and_returns() {
     let (fixture, _) = Fixture::with_queue(&["a"]).await;
     let mut settings = Settings::default();
-    settings.consumer_timeout_ms = 1_000;
+    settings.consumer_timeout_ms = Some(1_000);
     let gateway = TestGateway::start(&fixture.native, settings, OpenDirectory);
     let mut client = gateway.connect().await;
     client.declare("slow", table([("x-consumer-timeout", 12_000.into())])).await;
@@ -304,20 +304,26 @@ async fn a_requeue_ends_no_other_delivery_of_an_ordering_group() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn by_default_a_consumer_that_hangs_loses_its_message_after_half_an_hour() {
+async fn by_default_only_a_quorum_queue_takes_a_message_back_after_half_an_hour() {
     let (_fixture, mut client) = Fixture::with_queue(&["a"]).await;
     client.consume("q").await;
     client.deliveries(1).await;
+    tokio::time::sleep(Duration::from_secs(60 * 60)).await;
+    client.ack(1, false).await;
+    client.expect_silence().await;
+    client.declare("quorum", table([("x-queue-type", "quorum".into())])).await;
+    client.publish("quorum", "b").await;
+    client.get("quorum", false).await.unwrap();
     tokio::time::sleep(Duration::from_secs(30 * 60)).await;
     assert!(client.channel_error().await.contains("Timeout value used: 1800000 ms"));
-    assert_eq!(client.drain("q").await, ["a"]);
+    assert_eq!(client.drain("quorum").await, ["b"]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_consumer_at_the_limit_goes_on_while_it_acks_and_is_told_when_it_only_waits() {
     let (fixture, _) = Fixture::with_queue(&[]).await;
     let mut settings = Settings::default();
-    settings.consumer_timeout_ms = 40 * 60_000;
+    settings.consumer_timeout_ms = Some(40 * 60_000);
     let gateway = TestGateway::start(&fixture.native, settings, OpenDirectory);
     let mut client = gateway.connect().await;
     for _ in 0..66 {

@@ -231,7 +231,7 @@ async fn a_queue_does_not_expire_while_a_client_holds_its_message() {
 
 #[tokio::test(start_paused = true)]
 async fn times_beyond_the_bounds_of_a_queue_are_rounded_up() {
-    for (expires_ms, expires) in [(1_i64, Some(Duration::from_secs(1))), (366 * 86_400_000, None)] {
+    for (expires_ms, expires) in [(700_i64, Some(Duration::from_millis(700))), (366 * 86_400_000, None)] {
         let arguments = table([("x-expires", expires_ms.into()), ("x-message-ttl", 0.into())]);
         let (fixture, _client) = with_work(arguments).await;
         let settings = fixture.native.admin().queue_info("work").await.unwrap().queue.settings;

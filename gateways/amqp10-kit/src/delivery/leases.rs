@@ -117,21 +117,16 @@ impl Leases {
             lease.is_final = true;
             tokens.extend((!lease.is_enlisted).then_some(*token));
         }
-        let mut uncounted = Vec::new();
-        let mut others = Vec::new();
-        for &token in &tokens {
-            match self.retry_delay(token, is_failure) {
-                Some(delay) if action == Action::Requeue && !is_failure => {
-                    uncounted.push(UncountedReturn {
-                        token,
-                        delay,
-                        earlier_count: self.earlier_retries(token),
-                    });
-                }
-                _ => others.push(token),
-            }
-        }
-        let mut items = self.returns_of(&others, action, is_failure);
+        // Only a quorum queue has a retry delay. As in RabbitMQ 4.3, only failures count towards its limit.
+        let is_uncounted = action == Action::Requeue && !is_failure && self.retry_delay.is_some();
+        let (uncounted, others) = tokens.split_at(if is_uncounted { tokens.len() } else { 0 });
+        let without_count = |&token| UncountedReturn {
+            token,
+            delay: self.retry_delay(token, false).unwrap_or_default(),
+            earlier_count: self.earlier_retries(token),
+        };
+        let uncounted: Vec<_> = uncounted.iter().map(without_count).collect();
+        let mut items = self.returns_of(others, action, is_failure);
         items.extend(uncounted.iter().map(UncountedReturn::item));
         tokens.into_iter().for_each(|token| self.remove(token));
         Box::pin(retries::give_back(&self.client, &self.queue, self.consumer, &uncounted)).await;

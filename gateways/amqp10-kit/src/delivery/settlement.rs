@@ -15,7 +15,7 @@ pub enum Action {
     Abandon,
     /// The delivery does not count, as when the application has not seen the message.
     Release,
-    /// A release that counts towards the delivery limit, as in RabbitMQ.
+    /// A release that counts as an attempt, so that RabbitMQ's clients see the message as redelivered.
     Requeue,
     Defer,
     DeadLetter,

@@ -27,10 +27,7 @@ pub(super) async fn read_address<'a>(
     let Some(parts) = split(scope, text, whole).filter(|parts| parts.name != whole.name) else {
         return Ok((whole, Overrides::default()));
     };
-    // Programs of earlier releases meet in a queue that has the whole text as its name.
-    let is_existing = whole.kind == NodeKind::Queue
-        && scope.allows(action, whole.name)
-        && scope.state.names.resolve(&scope.namespace, whole.name).await?.is_some();
+    let is_existing = Box::pin(has_whole_name(scope, whole, action)).await?;
     let is_of_mq = parts.manager.is_empty()
         || is_local(scope, parts.manager)
         || parts.manager.to_ascii_uppercase().contains("QM");
@@ -51,6 +48,17 @@ pub(super) async fn read_address<'a>(
         );
     }
     Ok((whole, Overrides::default()))
+}
+
+/// Programs of earlier releases meet in a queue or a topic that has the whole text as its name.
+async fn has_whole_name(scope: &Scope, whole: Address<'_>, action: AccessAction) -> Result<bool, Error> {
+    let names = &scope.state.names;
+    Ok(match whole.kind {
+        NodeKind::Topic => names.is_native_topic(&scope.namespace, whole.name).await?,
+        NodeKind::Queue => {
+            scope.allows(action, whole.name) && names.resolve(&scope.namespace, whole.name).await?.is_some()
+        }
+    })
 }
 
 /// Programs of earlier releases exchange messages at addresses with any property, so these stay accepted.

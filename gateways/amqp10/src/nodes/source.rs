@@ -13,7 +13,7 @@ use crate::address::{Address, MqLightAddress, NodeKind};
 use crate::selector::{Filters, decline_no_local};
 use crate::subscriptions::{self, Request, Subscriber};
 use crate::terminus::SourceQueue;
-use crate::{Error, Scope, rabbitmq};
+use crate::{Error, Scope, rabbitmq, spellings};
 
 #[derive(Default)]
 pub(crate) struct Source {
@@ -101,7 +101,10 @@ async fn named_source(scope: &Scope, link: &Link, terminus: &mut Terminus) -> Re
     }
     // IBM MQ reads these forms in the name of the link.
     let link_name = &link.attach().name;
-    let mq_light = mq_light.or_else(|| MqLightAddress::parse(link_name).filter(|named| named.topic == name));
+    let is_same = |named: &MqLightAddress<'_>| {
+        named.topic == name || spellings::plain(named.topic) == Some(name.as_str())
+    };
+    let mq_light = mq_light.or_else(|| MqLightAddress::parse(link_name).filter(is_same));
     let request = Request::new(scope, link_name, terminus, mq_light, name, filters.clone())?;
     if let Some(name) = Box::pin(subscriptions::of_service_bus(scope, link_name, &request)).await? {
         require_while_attached(scope, link, AccessAction::Receive, &name)?;

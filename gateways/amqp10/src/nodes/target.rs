@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use phalanx_amqp10_wire::{Attach, AttachTarget, Map};
-use phalanx_client::headers::amqp10::PUBLISHER;
+use phalanx_client::headers::amqp10::{PUBLISHER, TREE_KEY};
 use phalanx_client::{AccessAction, Message};
 use phalanx_gateway::publish::QueuePin;
 use phalanx_gateway_amqp10_kit::connection::Link;
@@ -12,14 +12,16 @@ use phalanx_gateway_amqp10_kit::names::{Node, REFRESH_WAIT, TEMPORARY_PREFIX, co
 use phalanx_gateway_amqp10_kit::rabbitmq::Address;
 use phalanx_gateway_amqp10_kit::service_bus::Entity;
 use phalanx_gateway_amqp10_kit::service_bus_jms::BusEntity;
+use phalanx_gateway_amqp10_kit::topics::TREE;
 use phalanx_levels::Feature;
 
 use super::pin::{Assumption, pin};
 use super::resolve::{Resolved, resolve};
 use super::temporary::TemporaryNode;
 use super::{ibm, require, service_bus};
-use crate::address::NodeKind;
+use crate::address::{self, NodeKind};
 use crate::overrides::Overrides;
+use crate::spellings::Spellings;
 use crate::subscriptions::publisher_mark;
 use crate::terminus::Route;
 use crate::{Error, Scope, rabbitmq};
@@ -27,6 +29,8 @@ use crate::{Error, Scope, rabbitmq};
 pub(crate) struct Target {
     destination: Destination,
     pub(crate) overrides: Overrides,
+    /// Set for a topic string with IBM's properties.
+    spellings: Option<Box<Spellings>>,
     /// What the link has created.
     temporary: Option<TemporaryNode>,
     /// Set if the messages are prepared for the rules of one queue or topic.
@@ -113,7 +117,12 @@ async fn named_target(scope: &Scope, text: &str, kind: Option<NodeKind>) -> Resu
     {
         return Ok(Target::new(Destination::Entity(name.as_str().into(), entity), overrides));
     }
-    Ok(Target::new(node.into(), overrides))
+    let whole = address::Address::parse(text, address.kind);
+    let spellings = match whole.kind {
+        NodeKind::Topic => Box::pin(Spellings::of(scope, text, whole.name)).await?.map(Box::new),
+        NodeKind::Queue => None,
+    };
+    Ok(Target { spellings, ..Target::new(node.into(), overrides) })
 }
 
 /// If the queue or topic is an entity of Service Bus, treats the message as that of an SDK.
@@ -155,7 +164,7 @@ impl From<Node> for Destination {
 
 impl Target {
     fn new(destination: Destination, overrides: Overrides) -> Self {
-        Self { destination, overrides, temporary: None, pin: None }
+        Self { destination, overrides, spellings: None, temporary: None, pin: None }
     }
 
     async fn pinned(self, scope: &Scope) -> Result<Self, Error> {
@@ -235,11 +244,17 @@ impl Target {
                 direct_route(scope, name, Box::pin(for_entity(scope, name, marked(message))).await?)
             }
             Destination::TopicString(topic) => {
+                let (topic, mut other_key) = match &self.spellings {
+                    Some(spellings) => Box::pin(spellings.choose(scope, topic)).await?,
+                    None => (topic.as_str(), None),
+                };
                 let topics = publication(scope, topic).await?;
                 let mut routes: Vec<Route> = Vec::new();
                 for (name, mut copy) in copies(marked(message), topics) {
                     if !is_guarded(&name) {
                         copy = Box::pin(for_entity(scope, &name, copy)).await?;
+                    } else if let Some(key) = other_key.take_if(|_| name == TREE) {
+                        copy = copy.header(TREE_KEY, key);
                     }
                     routes.push((name.into(), copy));
                 }

@@ -162,9 +162,13 @@ async fn consume(
         link.end_connection(error.clone());
     }
     // A JMS client that closes has settled what the application saw. The rest was only prefetched.
-    // RabbitMQ counts a delivery however its link ends.
-    let is_released = link.is_ended_by_peer() || outcomes.on_release() == Action::Requeue;
-    let action = if is_released { outcomes.on_release() } else { leases.on_failure() };
+    let action = if outcomes.requeues() {
+        Action::Requeue
+    } else if link.is_ended_by_peer() {
+        Action::Release
+    } else {
+        leases.on_failure()
+    };
     leases.end_link(action, !link.is_closed_by_peer()).await;
     if !leases.is_empty() && !scope.connection.ended.is_cancelled() {
         // A transaction keeps the rest, but for the client this consumer has gone.

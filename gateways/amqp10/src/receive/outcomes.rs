@@ -70,15 +70,15 @@ impl<'a> LinkOutcomes<'a> {
         self.undeliverable.lock().contains(&sequence)
     }
 
-    /// How a message returns that has not failed.
-    pub(super) fn on_release(&self) -> Action {
-        if self.keeps_leases && self.queue.follows_rabbitmq() { Action::Requeue } else { Action::Release }
+    /// Whether messages return as in RabbitMQ: in their order, and marked as redelivered.
+    pub(super) fn requeues(&self) -> bool {
+        self.keeps_leases && self.queue.follows_rabbitmq()
     }
 
-    /// A delayed retry follows RabbitMQ 4.3, where only failures count towards the delivery limit.
-    fn release_for(&self, outcome: Option<&DeliveryState>) -> Action {
-        let has_time = self.queue.is_quorum && outcome.and_then(delivery_time_ms).is_some();
-        if has_time || self.queue.has_delayed_retry() { Action::Release } else { self.on_release() }
+    /// How a message returns that has not failed. As in RabbitMQ 4.3, that does not count towards the
+    /// delivery limit of a quorum queue. A classic queue has no such limit.
+    fn on_release(&self) -> Action {
+        if self.requeues() && !self.queue.is_quorum { Action::Requeue } else { Action::Release }
     }
 
     async fn settlement(
@@ -98,7 +98,7 @@ impl<'a> LinkOutcomes<'a> {
         }
         Ok(match outcome {
             Some(DeliveryState::Accepted) => Action::Complete.into(),
-            Some(DeliveryState::Released) => with_headers(self.release_for(outcome), tag, None),
+            Some(DeliveryState::Released) => with_headers(self.on_release(), tag, None),
             Some(DeliveryState::Rejected(None)) => Action::DeadLetter.into(),
             Some(DeliveryState::Rejected(Some(error))) => {
                 let separator = if error.description.is_empty() { "" } else { ": " };
@@ -112,7 +112,7 @@ impl<'a> LinkOutcomes<'a> {
                 )
             }
             Some(DeliveryState::Modified { delivery_failed, undeliverable_here, message_annotations }) => {
-                let mut action = if *delivery_failed { Action::Abandon } else { self.release_for(outcome) };
+                let mut action = if *delivery_failed { Action::Abandon } else { self.on_release() };
                 if *undeliverable_here && Box::pin(self.dead_letters_undeliverable()).await {
                     action = Action::DeadLetter;
                 } else if *undeliverable_here {

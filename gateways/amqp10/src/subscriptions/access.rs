@@ -7,11 +7,12 @@ use phalanx_client::{AccessAction, Message, StandaloneSubscription};
 use phalanx_gateway_amqp10_kit::connection::Link;
 use phalanx_gateway_amqp10_kit::names::TEMPORARY_TREE;
 use phalanx_gateway_amqp10_kit::topics::{self, TREE};
+use phalanx_levels::Feature;
 
 use super::stored::{Annotation, user_of};
 use crate::nodes::{self, require, require_while_attached};
 use crate::terminus::SourceQueue;
-use crate::{Error, Scope};
+use crate::{Error, Scope, spellings};
 
 /// The name on which a subscriber needs its right. `carrier` is the topic of Phalanx.
 pub(super) fn rule_name(carrier: &str, topic: &str) -> Option<String> {
@@ -52,16 +53,20 @@ pub(super) fn admit(
     if !is_creator {
         require_while_attached(scope, link, AccessAction::Receive, &queue.name)?;
     }
-    let has_wildcards = topics::has_wildcards(topic);
-    if has_wildcards || is_mq_light {
+    // A whole spelling also gets messages of the plain one, which has its own rules from that level on.
+    let is_whole = scope.state.features.has(Feature::MqAddresses)
+        && spellings::plain(topic).is_some()
+        && found.topic.as_ref().is_some_and(|carrier| carrier.name == TREE);
+    let has_other_topics = is_whole || topics::has_wildcards(topic);
+    if has_other_topics || is_mq_light {
         let scope = scope.clone();
         let topic = topic.to_owned();
         queue.screen = Some(Arc::new(move |message: &mut Message| {
             let published =
-                if has_wildcards { topics::topic_string(&message.routing_key) } else { topic.clone() };
+                if has_other_topics { topics::topic_string(&message.routing_key) } else { topic.clone() };
             let allows =
                 |topic: &str| nodes::allows(&scope, AccessAction::Subscribe, &topics::rule_name(topic));
-            let is_copy = has_wildcards && message.headers.contains_key(TOPIC_COPY);
+            let is_copy = has_other_topics && message.headers.contains_key(TOPIC_COPY);
             let may_read = allows(&published)
                 && (!is_copy || nodes::allows(&scope, AccessAction::Subscribe, &published));
             // A guest must not drop the creator's messages. Nor must one whose link is about to be ended.
@@ -72,6 +77,10 @@ pub(super) fn admit(
         }));
     }
     Ok(queue)
+}
+
+pub(super) fn may_manage(scope: &Scope, found: &StandaloneSubscription) -> bool {
+    is_creator(scope, found) || scope.allows(AccessAction::Manage, &found.subscription.queue)
 }
 
 pub(super) fn is_creator(scope: &Scope, found: &StandaloneSubscription) -> bool {

@@ -24,7 +24,7 @@ use super::stored::{Annotation, digest};
 use super::{Request, catalog};
 use crate::declarations;
 use crate::nodes::{allows, end_on_withdrawal, require_while_attached};
-use crate::{Error, Scope, State};
+use crate::{Error, Scope, State, spellings};
 
 /// Stored. The catalog knows a feed by it.
 const FEED_SUFFIX: &str = ".feed";
@@ -249,7 +249,7 @@ fn settings_for(
     let mut settings = Extended::<SubscriptionSettings>::default();
     settings.base.filter = match split_options(&stored.filter) {
         (_, "") => is_missed,
-        (options, condition) => format!("{options}({condition}) and {is_missed}"),
+        (options, condition) => format!("{options}({}) and {is_missed}", spellings::for_any_topic(condition)),
     };
     settings.extra.forward_to = Some(target.subscription.queue.clone());
     Ok(settings)

@@ -30,7 +30,7 @@ use crate::address::has_capability;
 use crate::declarations;
 use crate::nodes::require;
 use crate::terminus::SourceQueue;
-use crate::{Condition, Error, Scope};
+use crate::{Condition, Error, Scope, spellings};
 pub(crate) use deleted_topic::DeletedTopics;
 pub(crate) use request::Request;
 use request::{Lifetime, shared_name};
@@ -202,7 +202,7 @@ async fn can_join(scope: &Scope, request: &Request, found: &StandaloneSubscripti
     let Some(mut stored) = stored.filter(|stored| stored.shared == wanted.shared) else {
         return Err(Error::not_allowed("A subscription of another kind, shared or unshared, has this name."));
     };
-    if has_properties_in_topic(request, found) {
+    if is_other_spelling(request, &stored.topic) {
         stored.topic.clone_from(&wanted.topic);
     }
     if stored != *wanted || found.topic.is_some() {
@@ -213,13 +213,22 @@ async fn can_join(scope: &Scope, request: &Request, found: &StandaloneSubscripti
     Ok(info.ready + info.leased + info.delayed + info.parked + info.unseen > 0)
 }
 
-/// Earlier releases stored the properties of IBM's `topic://STRING?name=value` as a part of the topic string.
-/// Such a subscription is corrected, because replacing it would drop its backlog.
-fn has_properties_in_topic(request: &Request, found: &StandaloneSubscription) -> bool {
+/// The topic string that a subscription was made for.
+pub(crate) fn stored_topic(found: &StandaloneSubscription) -> Option<String> {
+    Some(Annotation::read(&found.subscription.annotations)?.definition.topic)
+}
+
+/// Whether a stored topic string is the other [spelling](spellings) of the request's. Replacing its
+/// subscription would drop the backlog.
+fn is_other_spelling(request: &Request, stored: &str) -> bool {
     let wanted = request.annotation.definition.topic.as_str();
-    Annotation::read(&found.subscription.annotations).is_some_and(|stored| {
-        stored.definition.topic != wanted && MqAddress::local(&stored.definition.topic).name == wanted
-    })
+    // This gateway may not have heard of the level at which another has stored the plain spelling.
+    let is_uri = request.mq_address.as_ref().is_some_and(|address| address.starts_with("topic://"));
+    has_properties_in_topic(stored, wanted) || (is_uri && spellings::plain(wanted) == Some(stored))
+}
+
+fn has_properties_in_topic(stored: &str, wanted: &str) -> bool {
+    stored != wanted && MqAddress::local(stored).name == wanted
 }
 
 async fn join(
@@ -235,22 +244,25 @@ async fn join(
     if !request.annotation.definition.shared {
         catalog::outwait_dead_consumer(&client, &found.subscription.name).await.map_err(explain)?;
     }
-    let mut corrected = None;
-    if has_properties_in_topic(request, &found) {
-        access::require_creator_or(scope, AccessAction::Manage, &found)?;
-        corrected = Some(request.settings(scope, TREE).await?);
-    }
+    let wanted = request.annotation.definition.topic.as_str();
+    let is_in_tree = found.topic.as_ref().is_some_and(|carrier| carrier.name == TREE);
+    let in_tree = stored_topic(&found).filter(|_| is_in_tree);
+    let may_manage = access::may_manage(scope, &found);
     // The publisher's mark depends on its user too, so a further user adds its own to the filter.
     let no_local = stored::no_local_filter(scope, true);
     let needs_mark = request.annotation.definition.no_local && !access::is_creator(scope, &found);
     let change = |settings: &mut Extended<SubscriptionSettings>, annotations: &mut Annotations| {
-        if let Some(corrected) = &corrected {
-            // Only dotted wildcards are in the filter. Otherwise it stays, so its selector keeps its meaning.
-            if settings.pattern.is_empty() || corrected.pattern.is_empty() {
-                settings.filter.clone_from(&corrected.filter);
+        if let Some(topic) = in_tree.as_deref() {
+            if request.mq_address.is_some() {
+                spellings::take_other_spelling(settings, topic);
             }
-            settings.pattern.clone_from(&corrected.pattern);
-            annotations.extend(request.annotation.write());
+            if may_manage
+                && has_properties_in_topic(topic, wanted)
+                && spellings::take_plain_spelling(settings, topic, wanted)
+            {
+                annotations.extend(request.annotation.write());
+                spellings::take_other_spelling(settings, wanted);
+            }
         }
         if needs_mark && !settings.filter.contains(&no_local) {
             settings.filter = format!("{} and ({no_local})", settings.filter);
@@ -263,7 +275,7 @@ async fn join(
     // Most subscribers change nothing, and need no further read.
     let mut settings = found.subscription.settings();
     change(&mut settings, &mut Annotations::new());
-    if corrected.is_some() || settings != found.subscription.settings() {
+    if settings != found.subscription.settings() {
         let admin = client.admin().only_uid(found.subscription.uid);
         edit_subscription(&admin, "", &found.subscription.name, change).await?;
     }
@@ -282,13 +294,11 @@ fn explain(error: ClientError) -> Error {
 impl Subscriber {
     fn new(scope: &Scope, link: &Link, found: &StandaloneSubscription, lifetime: Lifetime) -> Self {
         let subscription = &found.subscription;
-        let may_delete =
-            access::is_creator(scope, found) || scope.allows(AccessAction::Manage, &subscription.queue);
         Self {
             name: subscription.name.clone(),
             uid: subscription.uid,
             lifetime,
-            may_delete,
+            may_delete: access::may_manage(scope, found),
             topic_watches: vec![deleted_topic::watch(scope, link, found, lifetime.is_durable())],
         }
     }

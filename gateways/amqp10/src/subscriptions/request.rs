@@ -14,7 +14,7 @@ use super::stored::{
 use crate::address::{MqLightAddress, has_capability};
 use crate::nodes::random_id;
 use crate::selector::Filters;
-use crate::{Error, Scope};
+use crate::{Error, Scope, spellings};
 
 /// The longest expiry of Phalanx.
 const TIMEOUT_MAX: Duration = Duration::from_hours(365 * 24);
@@ -37,6 +37,8 @@ pub(crate) struct Request {
     pub(super) lifetime: Lifetime,
     pub(super) annotation: Annotation,
     pub(super) is_mq_light: bool,
+    /// The address, if it has IBM's properties.
+    pub(super) mq_address: Option<String>,
 }
 
 /// JMS puts a suffix behind the name of a shared subscription, since each link needs a name of its own.
@@ -104,9 +106,9 @@ impl Request {
             return Err(Error::not_allowed("A temporary topic cannot have a durable subscription."));
         }
         let family = if lifetime.is_durable() { Family::Durable } else { Family::Volatile };
-        let (family, is_global, given) = match mq_light.map(|address| address.share) {
-            Some(Some(share)) => (Family::MqLight, true, &*format!("{share}:{topic}")),
-            Some(None) => (Family::MqLight, false, topic),
+        let (family, is_global, given) = match mq_light.map(|address| (address.share, address.topic)) {
+            Some((Some(share), topic)) => (Family::MqLight, true, &*format!("{share}:{topic}")),
+            Some((None, topic)) => (Family::MqLight, false, topic),
             None if shared => (family, has("global"), shared_name(link_name)),
             None => (family, false, link_name),
         };
@@ -118,7 +120,8 @@ impl Request {
         };
         let definition = Definition { topic: topic.to_owned(), selector, no_local, shared };
         let annotation = Annotation { creator: user_of(scope).to_owned(), definition };
-        Ok(Self { key, name, given_name, lifetime, annotation, is_mq_light: mq_light.is_some() })
+        let mq_address = source.address.clone().filter(|address| spellings::plain(address).is_some());
+        Ok(Self { key, name, given_name, lifetime, annotation, is_mq_light: mq_light.is_some(), mq_address })
     }
 
     /// Returns the settings for a new subscription of `carrier`, a Phalanx topic.
@@ -134,6 +137,9 @@ impl Request {
         tests.retain(|test| !test.is_empty());
         let filter = if tests.len() > 1 { format!("({})", tests.join(") and (")) } else { tests.concat() };
         settings.filter = format!("{options}{filter}");
+        if carrier == TREE && self.mq_address.is_some() {
+            spellings::take_other_spelling(&mut settings, &definition.topic);
+        }
         settings.exclusive = !definition.shared;
         if carrier != TEMPORARY_TREE {
             settings.dead_letter = Box::pin(crate::default_targets::for_subscription(scope, carrier)).await?;

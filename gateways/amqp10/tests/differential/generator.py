@@ -36,9 +36,28 @@ DESTINATIONS = 3 * [["queue"]] + [
 ]
 
 
-def generate(random):
+def generate(random, destinations=DESTINATIONS):
     rules = Rules()
-    for step in Proposals(random, rules).program():
+    return keep_valid(rules, Proposals(random, rules, destinations).program())
+
+
+def after_crash(rules):
+    yield Step("lose_connections")
+    yield from (Step("open", client) for client in CLIENTS)
+    yield from _read_the_rest(rules, (f"last{index}" for index in itertools.count(1)))
+
+
+def _read_the_rest(rules, consumer_names):
+    sources = [(rules.temporaries.get(queue, "a"), queue, {}) for queue in rules.queues]
+    sources += [(each.client, each.destination, each.options) for each in rules.durables.values()]
+    for (client, destination, options), name in zip(sources, consumer_names):
+        yield Step("consume", name, client, destination, **options)
+        yield from [Step("receive", name), Step("cancel", name)]
+        yield Step("unsubscribe", client, options.get("subscription"))
+
+
+def keep_valid(rules, steps):
+    for step in steps:
         try:
             step.call(rules)
         except InvalidProgram:
@@ -47,11 +66,11 @@ def generate(random):
 
 
 class Proposals:
-    def __init__(self, random, rules):
+    def __init__(self, random, rules, destinations):
         self._random = random
         self._rules = rules
         self._features = {name: values for name, values in FEATURES.items() if random.random() < 0.3}
-        self._destinations = random.choice(DESTINATIONS)
+        self._destinations = random.choice(destinations)
         self._consumer_names = (f"r{index}" for index in itertools.count(1))
 
     def program(self):
@@ -119,12 +138,7 @@ class Proposals:
         for client in CLIENTS:
             yield from self._settle(client, None)
             yield from [Step("close", client), Step("open", client)]
-        sources = [(self._rules.temporaries.get(queue, "a"), queue, {}) for queue in self._rules.queues]
-        sources += [(each.client, each.destination, each.options) for each in self._rules.durables.values()]
-        for (client, destination, options), name in zip(sources, self._consumer_names):
-            yield Step("consume", name, client, destination, **options)
-            yield from [Step("receive", name), Step("cancel", name)]
-            yield Step("unsubscribe", client, options.get("subscription"))
+        yield from _read_the_rest(self._rules, self._consumer_names)
 
     def _consumers(self):
         return [name for name, each in self._rules.consumers.items() if each.is_open]

@@ -83,6 +83,13 @@ class Rules:
         self.connections.remove(client)
         self.temporaries = {name: owner for name, owner in self.temporaries.items() if owner != client}
 
+    def lose_connections(self):
+        self.modes.clear()
+        self.consumers.clear()
+        self.connections.clear()
+        self.temporaries.clear()
+        self._uncommitted.clear()
+
     def create(self, client, destination):
         require(client in self.modes and is_temporary(destination) and destination not in self.temporaries)
         self.temporaries[destination] = client

@@ -6,6 +6,7 @@ from contextlib import suppress
 from urllib.parse import urlencode
 
 from jvm import Refusal
+from phalanx_harness import wait_until
 from phalanx_harness.differential import Inconclusive
 from rules import is_durable, is_shared, is_temporary, is_topic
 
@@ -18,6 +19,8 @@ CLOCK_MARGIN_MS = 150
 CALL_TIMEOUT_MS = 60_000
 DRAIN_TIMEOUT_MS = 20_000
 BROWSES_MAX = 20
+#: The client ids of a dead node are free within 12 s, and its messages return after at least 10 s.
+CRASH_PATIENCE_MS = 30_000
 
 
 class Session:
@@ -38,6 +41,10 @@ class Session:
         #: The clients that have sent a message with a short time since their last commit.
         self._timed_clients = set()
         self._quiet_at_s = 0
+        self._has_crashed = False
+        #: What each consumer reads, and the pairs of that and a number which have been received.
+        self._sources = {}
+        self._seen = set()
 
     def start(self, prefetch, *_features):
         self._options = {
@@ -66,6 +73,13 @@ class Session:
         self._forget_consumers(client)
         self._call("disconnect", client=client)
 
+    def lose_connections(self):
+        """Follows a crash. On Artemis the clients close their connections instead."""
+        self._has_crashed = True
+        for client in list(self._clients):
+            with suppress(Refusal):
+                self.disconnect(client)
+
     def create(self, client, destination):
         self._call("create", client=client, destination=self._name(destination))
 
@@ -83,6 +97,7 @@ class Session:
         if is_durable(subscription):
             self._durables.add((client, subscription))
         self._consumers[consumer] = client
+        self._sources[consumer] = (destination, client, subscription) if is_topic(destination) else destination
         self._call(
             "consume",
             consumer=consumer,
@@ -106,7 +121,13 @@ class Session:
     def receive(self, consumer, count=0):
         """Without a count, it takes all that there is."""
         self._await_timers()
-        return self._comparable(self._receive(consumer, count, 0))
+        deliveries = self._comparable(self._receive(consumer, count, 0))
+        source = self._sources[consumer]
+        if not self._has_crashed:
+            self._seen.update((source, each["number"]) for each in deliveries)
+            return deliveries
+        # A lost connection may count as a delivery of all that it has prefetched, and must for what was received.
+        return [each | {"count": (source, each["number"]) in self._seen and each["count"] > 1} for each in deliveries]
 
     def listen(self, consumer, failing=()):
         """A listener takes all that there is, and throws once for each of the failing numbers."""
@@ -215,6 +236,10 @@ class ArtemisSession(Session):
         for destination in self._destinations:
             self._call("remove", destination=self._name(destination))
 
+    def _name(self, name):
+        """IBM's properties have no effect, and Artemis does not know them."""
+        return super()._name(name.partition("?")[0])
+
     def _shared_name(self, client):
         """The name of the client's shared subscription, which is new if that has no consumer.
 
@@ -249,6 +274,18 @@ class PhalanxSession(Session):
         except Refusal as refusal:
             return {"refused": str(refusal)}
 
+    def open(self, client, mode="auto"):
+        def is_open():
+            try:
+                Session.open(self, client, mode)
+            except Refusal as refusal:
+                if not (self._has_crashed and "InvalidClientIDException" in str(refusal)):
+                    raise
+                return False
+            return True
+
+        wait_until("the client id is free", is_open, CRASH_PATIENCE_MS / 1000)
+
     def clean_up(self):
         self._disconnect_all()
         for client, subscription in list(self._durables):
@@ -258,8 +295,15 @@ class PhalanxSession(Session):
                 self.unsubscribe(client, subscription)
         self._disconnect_all()
         for queue in itertools.filterfalse(is_topic, self._destinations):
-            self._cluster.ask("queue", "delete", self._name(queue), "--yes")
+            # Below level 10, IBM's properties become part of a queue's name.
+            names = dict.fromkeys([self._name(queue), self._name(queue).partition("?")[0]])
+            deletions = [self._cluster.run("queue", "delete", name, "--yes") for name in names]
+            assert any(ran.returncode == 0 for ran in deletions), deletions
+
+    def _name(self, name):
+        return f"topic://{super()._name(name)}" if is_topic(name) and "?" in name else super()._name(name)
 
     def _receive(self, consumer, count, handled_count):
-        waiting = {"awaited": self._counts.popleft() - handled_count, "patienceMs": self._patience_ms}
+        patience_ms = CRASH_PATIENCE_MS if self._has_crashed else self._patience_ms
+        waiting = {"awaited": self._counts.popleft() - handled_count, "patienceMs": patience_ms}
         return self._call("receive", consumer=consumer, client=self._consumers[consumer], count=count, **waiting)

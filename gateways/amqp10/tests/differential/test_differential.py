@@ -1,21 +1,26 @@
 """The same JMS programs run on ActiveMQ Artemis and on Phalanx. See docs/internals/differential-tests.md."""
 
 from collections import deque
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, nullcontext
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
+import disturbed as disturbances
 import jvm
 import pytest
 from generator import generate
 from phalanx_harness import Cluster, Program, free_ports
-from phalanx_harness.differential import AgainstServer, Judge, Options, replay, search
+from phalanx_harness.differential import AgainstServer, Disturbed, Judge, Options, replay, search
 from rules import Rules
 from session import ArtemisSession, PhalanxSession
 
 #: After so long, a message that Artemis has delivered counts as missing.
 PATIENCE_MS = 10_000
 SHRINKING_PATIENCE_MS = 500
+PAGE = "docs/protocols/amqp-1-0.md"
+PROGRAMS = Path(__file__).with_name("programs")
+DISTURBED = Options(programs=128, jobs=8, shrink=2)
 
 
 @pytest.fixture(scope="module")
@@ -26,11 +31,26 @@ def cluster(phalanx):
 
 
 @pytest.fixture(scope="module")
-def judge(cluster, tmp_path_factory):
+def ports(tmp_path_factory):
+    """Those of the driver and of Artemis."""
     ports = free_ports(2)
     with Program("driver", jvm.command(*ports), tmp_path_factory.mktemp("artemis")) as driver:
         driver.wait_for("ready", 1)
-        yield Judge(generate, partial(compare, cluster, *ports), "docs/protocols/amqp-1-0.md")
+        yield ports
+
+
+@pytest.fixture
+def judge(cluster, ports):
+    return Judge(generate, partial(compare, cluster, *ports), PAGE)
+
+
+@pytest.fixture
+def disturbed(phalanx, ports):
+    def judge(nodes):
+        return nullcontext(Judge(generate, partial(compare, nodes, *ports), PAGE, disturbances.KNOWN))
+
+    cluster = partial(Cluster, phalanx, gateway="amqp10")
+    return Disturbed(disturbances.generate, cluster, judge, disturbances.level, disturbances.interrupt)
 
 
 def compare(cluster, driver_port, artemis_port, program, run):
@@ -57,8 +77,22 @@ def compare(cluster, driver_port, artemis_port, program, run):
 
 
 def test_saved_programs_end_as_on_artemis(judge):
-    replay(judge, Path(__file__).with_name("programs")).check()
+    replay(judge, PROGRAMS).check()
 
 
 def test_random_programs_end_as_on_artemis(judge):
     search(judge, Options(programs=200, jobs=16)).check()
+
+
+def test_saved_disturbances_change_no_outcome(disturbed):
+    replay(disturbed, PROGRAMS / "disturbed").check()
+
+
+@pytest.mark.slow
+def test_disturbed_programs_end_as_on_artemis(disturbed):
+    search(disturbed, DISTURBED).check()
+
+
+@pytest.mark.slow
+def test_programs_with_kills_end_as_on_artemis(disturbed):
+    search(replace(disturbed, kills=True), DISTURBED).check()

@@ -15,6 +15,7 @@ use parking_lot::Mutex;
 use phalanx_client::{
     AppendBatch, Client, Error, IfLatest, Message, ProducerSequence, TopicLog, TopicSettings,
 };
+use phalanx_gateway::message_ids::MessageIdCache;
 use prost::Message as _;
 use tokio::sync::{Notify, watch};
 use tokio::time::sleep;
@@ -53,6 +54,13 @@ pub(super) struct Journal {
     is_closed: CancellationToken,
 }
 
+/// A row as a new coordinator finds it.
+pub(super) struct LoadedRow {
+    pub(super) row: Row,
+    /// Whether it was last written before a restore or a promotion, so that later versions may be lost.
+    pub(super) is_inherited: bool,
+}
+
 #[derive(Default)]
 struct WaitingRows {
     messages: VecDeque<Message>,
@@ -80,7 +88,10 @@ impl Journal {
     }
 
     /// Fences the previous coordinator, and reads all that it has stored.
-    pub(super) async fn take_over(own: &Client, ignores_limits: bool) -> Result<(Self, Vec<Row>), Error> {
+    pub(super) async fn take_over(
+        own: &Client,
+        ignores_limits: bool,
+    ) -> Result<(Self, Vec<LoadedRow>), Error> {
         let settings = TopicSettings {
             compact: true,
             body_bytes_max: Some(BATCH_BYTES_MAX as u64),
@@ -90,6 +101,8 @@ impl Journal {
             Err(Error::AlreadyExists { .. }) => own.admin().topic_info(TOPIC).await?.topic.uid,
             created => created?.uid,
         };
+        let cluster = own.admin().status().await?.cluster_id.map_or(0, |id| id.to_u128() as u64);
+        let lineage = MessageIdCache::new(own, cluster).ids(uid).await?;
         let log = own.log(TOPIC);
         let owner = Message::new(own.random_id().to_string()).group(OWNER_KEY);
         let producer_id = rand::random();
@@ -102,14 +115,14 @@ impl Journal {
             let page = log.fetch(offset, 0).await?;
             offset = offset.max(page.next_offset);
             bodies.extend(
-                page.messages.into_iter().map(|fetched| (fetched.message.group, fetched.message.body)),
+                page.messages.into_iter().map(|one| (one.message.group, (one.sequence, one.message.body))),
             );
         }
         bodies.retain(|key, _| key != OWNER_KEY && key != PROBE_KEY);
-        let decode = |(key, body): (Bytes, Bytes)| {
-            Row::decode(&body[..])
-                .inspect_err(|error| tracing::error!(?key, %error, "cannot decode a journal row"))
-                .ok()
+        let decode = |(key, (sequence, body)): (Bytes, (u64, Bytes))| {
+            let row = Row::decode(&body[..])
+                .inspect_err(|error| tracing::error!(?key, %error, "cannot decode a journal row"));
+            Some(LoadedRow { row: row.ok()?, is_inherited: lineage.is_inherited(uid, sequence) })
         };
         let journal = Self {
             log,

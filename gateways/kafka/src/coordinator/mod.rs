@@ -34,9 +34,8 @@ use tokio::time::{Instant, sleep, timeout};
 use self::group::Group;
 pub(crate) use self::group::MemberClaim;
 pub(crate) use self::join::{Join, Joiner};
-use self::journal::Journal;
+use self::journal::{Journal, LoadedRow};
 use self::progress::LagHistory;
-use self::rows::Row;
 pub(crate) use self::rows::{OffsetRow, TransactionTopicRow};
 use self::transactions::Transaction;
 pub(crate) use self::transactions::{ProducerClaim, new_producer_id};
@@ -224,10 +223,10 @@ impl Coordinator {
 }
 
 impl CoordinatorState {
-    fn from_rows(rows: Vec<Row>) -> Self {
+    fn from_rows(rows: Vec<LoadedRow>) -> Self {
         let mut state = Self::default();
         let now = Instant::now();
-        for row in rows {
+        for LoadedRow { row, is_inherited } in rows {
             if let Some(row) = row.group {
                 state.group(&row.id.clone()).restore(row, now);
             }
@@ -241,7 +240,11 @@ impl CoordinatorState {
                 state.group(&row.group.clone()).offsets.insert((row.topic.clone(), row.partition), row);
             }
             if let Some(row) = row.transaction {
-                state.transactions.insert(row.id.clone(), Transaction::new(row));
+                let mut transaction = Transaction::new(row);
+                if is_inherited {
+                    transaction.revoke();
+                }
+                state.transactions.insert(transaction.row.id.clone(), transaction);
             }
         }
         state.bytes = state.groups.values().map(Group::bytes).sum::<usize>() + state.shares.bytes();

@@ -222,7 +222,7 @@ pub(crate) struct TransactionRow {
     /// The partitions that need a marker for the current transaction, sorted by topic.
     #[prost(message, repeated, tag = "16")]
     pub(crate) topics: Vec<TransactionTopicRow>,
-    /// The producer id of `resumable_epoch`, if that id was replaced because its epochs were exhausted.
+    /// The previous producer id, if it was replaced. `resumable_epoch` is then an epoch of that id.
     #[prost(int64, optional, tag = "17")]
     pub(crate) resumable_producer_id: Option<i64>,
     /// When this producer's current or last transaction began, in milliseconds since the Unix epoch.

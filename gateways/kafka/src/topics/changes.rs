@@ -105,7 +105,7 @@ impl Topics {
     /// need it.
     pub(crate) fn fit_level(&self, configs: &mut TopicConfigs) -> Result<(), Refusal> {
         if configs.retention_check_ms.is_none() && !self.features.has(Feature::Kafka4Topics) {
-            return configs.fit_level_9();
+            return configs.check_level_9();
         }
         configs.retention_check_ms = Some(self.retention_check_ms);
         Ok(())

@@ -7,12 +7,13 @@ use phalanx_client::{Extended, TopicSettings};
 use phalanx_gateway::config::split_list;
 use serde::{Deserialize, Serialize};
 
-use super::known::{self, FOREVER};
+use super::known;
 use crate::codec::ErrorCode;
 use crate::error::Refusal;
 use crate::limits::{BATCH_BYTES_MAX, MIB};
 
 const AHEAD_MAX: &str = "message.timestamp.after.max.ms";
+const KAFKA_4_AHEAD_MS: &str = "3600000";
 const SKEW_MAX: &str = "message.timestamp.difference.max.ms";
 const OPENED_MAX: &str = "max.decompressed.message.bytes";
 /// The configs for which a higher value retains more records. The order matters: the maximum compaction lag
@@ -44,10 +45,10 @@ pub(crate) struct TopicConfigs {
     /// Whether `compact` was added to the policy after the partitions were created.
     #[serde(skip_serializing_if = "Not::not")]
     compacted_late: bool,
-    /// Whether the topic predates feature level 10 or is native. As in Kafka 3.9, it then accepts timestamps
-    /// far in the future, unless it has its own limit.
-    #[serde(default = "yes", skip_serializing_if = "Clone::clone")]
-    has_old_defaults: bool,
+    /// `Some(false)` in a topic that release 0.3.0 has created at feature level 10. As in Kafka 4, it rejects
+    /// timestamps beyond [`KAFKA_4_AHEAD_MS`] by default. Other topics accept them, as in Kafka 3.9.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    has_old_defaults: Option<bool>,
     /// The gateway's `retention_check_interval_ms` at the topic's last change. Written from feature level 10
     /// on.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -75,7 +76,7 @@ impl TopicConfigs {
             ("retention.ms", retention_ms.to_string()),
         ];
         let given = given.into_iter().map(|(name, value)| (name.to_owned(), value)).collect();
-        Self { given, has_old_defaults: true, ..Self::default() }
+        Self { given, ..Self::default() }
     }
 
     pub(crate) fn given(&self, name: &str) -> Option<&str> {
@@ -89,7 +90,12 @@ impl TopicConfigs {
     pub(crate) fn get(&self, name: &str) -> &str {
         match self.given(name) {
             Some(value) => value,
-            None if name == AHEAD_MAX && (self.has_old_defaults || self.given(SKEW_MAX).is_some()) => FOREVER,
+            None if name == AHEAD_MAX
+                && self.has_old_defaults == Some(false)
+                && self.given(SKEW_MAX).is_none() =>
+            {
+                KAFKA_4_AHEAD_MS
+            }
             None => known::find(name).map_or("", |known| known.1),
         }
     }
@@ -157,7 +163,7 @@ impl TopicConfigs {
 
     /// Inherits the gateway's default for a config, unless the config already has a value.
     pub(crate) fn inherit(&mut self, name: &str, value: String) {
-        if self.given(name).is_none() && known::find(name).is_some_and(|known| known.1 != value) {
+        if self.given(name).is_none() && known::find(name).is_some() && self.get(name) != value {
             self.given.insert(name.to_owned(), value);
             self.inherited.insert(name.to_owned());
         }
@@ -194,13 +200,13 @@ impl TopicConfigs {
     /// Replaces these configs with `wanted`. A config that `wanted` removes gets its value from `defaults`.
     /// No other config does, so that changing one config never shortens the retention as a side effect.
     pub(crate) fn change_to(&mut self, mut wanted: Self, defaults: &Self) {
+        wanted.has_old_defaults = self.has_old_defaults;
         for name in self.given.keys() {
             let source = if self.is_inherited(name) { &*self } else { defaults };
             wanted.inherit(name, source.get(name).to_owned());
         }
         wanted.compacted_late = self.compacted_late || wanted.is_compacted() && !self.has_compacted_logs();
         wanted.was_compacted = self.has_compacted_logs() && !wanted.is_compacted();
-        wanted.has_old_defaults = self.has_old_defaults;
         wanted.retention_check_ms = self.retention_check_ms;
         *self = wanted;
     }
@@ -219,9 +225,8 @@ impl TopicConfigs {
         Ok(())
     }
 
-    /// Adapts the configs to a cluster below feature level 10, and rejects those that need that level.
-    pub(super) fn fit_level_9(&mut self) -> Result<(), Refusal> {
-        self.has_old_defaults = true;
+    /// Rejects configs that need feature level 10.
+    pub(super) fn check_level_9(&self) -> Result<(), Refusal> {
         let what = if self.get("cleanup.policy").is_empty() {
             "an empty cleanup.policy"
         } else if self.get(OPENED_MAX) != Self::default().get(OPENED_MAX) {
@@ -303,8 +308,4 @@ impl TopicConfigs {
     pub(crate) fn limit(&self, name: &str) -> u64 {
         self.get(name).parse().unwrap_or(u64::MAX)
     }
-}
-
-fn yes() -> bool {
-    true
 }

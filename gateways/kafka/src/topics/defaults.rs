@@ -34,7 +34,7 @@ impl Default for TopicDefaults {
             segment_ms: 604_800_000,
             timestamp_type: "CreateTime".to_owned(),
             timestamp_before_max_ms: NO_LIMIT,
-            timestamp_after_max_ms: 3_600_000,
+            timestamp_after_max_ms: NO_LIMIT,
         }
     }
 }

@@ -78,7 +78,7 @@ pub(crate) const KNOWN: &[Known] = &[
     ("max.message.bytes", "1048588", Int(0, i32::MAX), SIZE),
     ("message.downconversion.enable", "true", Boolean, AsInOriginal),
     ("message.format.version", "3.0-IV1", List(&[]), FORMAT),
-    ("message.timestamp.after.max.ms", "3600000", Long(0), AsInOriginal),
+    ("message.timestamp.after.max.ms", FOREVER, Long(0), AsInOriginal),
     ("message.timestamp.before.max.ms", FOREVER, Long(0), AsInOriginal),
     ("message.timestamp.difference.max.ms", FOREVER, Long(0), AsInOriginal),
     ("message.timestamp.type", "CreateTime", OneOf(&["CreateTime", "LogAppendTime"]), AsInOriginal),

@@ -23,6 +23,7 @@ auto_create_topics = false
 initial_rebalance_delay_ms = 0
 consumer_heartbeat_interval_ms = 500
 transactional_ids = 100000
+timestamp_after_max_ms = 3600000
 """
 JAVA = ["java", "-Xmx1g", "-Xmn400m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]
 

@@ -106,8 +106,64 @@ async fn the_coordinator_that_wrote_a_backup_goes_back_to_it_and_producers_get_n
     assert_ne!(after.producer_id, before.producer_id);
     after.stage("b", 2).await;
     assert_eq!(after.end(true).await, ErrorCode::None);
-    assert_eq!(
-        (committed(&mut client).await, client.read(0).await),
-        (2, vec![(0, "a".into()), (2, "b".into())])
-    );
+    assert_eq!(committed(&mut client).await, 2);
+    let [(0, first), (offset, second)] = &client.read(0).await[..] else { panic!("not two records") };
+    assert_eq!((first.as_str(), second.as_str()), ("a", "b"));
+    assert!(*offset > 1 << 30, "the lost history may have given the offset {offset}");
+}
+
+/// A node with this backup, and its gateway.
+async fn restored(backup: Vec<Bytes>) -> (MemoryBroker, Client, TestGateway) {
+    let (broker, native) = phalanx_gateway_testkit::start_node().await;
+    restore(&native, backup).await;
+    let gateway = TestGateway::start(&native, alone(), OpenDirectory);
+    (broker, native, gateway)
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_epoch_from_before_a_restore_writes_commits_or_resumes() {
+    for is_open in [false, true] {
+        let (fixture, _client) = Fixture::start(&[]).await;
+        let mut old = TestProducer::init(fixture.gateway.connect()).await;
+        old.stage("a", 1).await;
+        assert_eq!(old.end(true).await, ErrorCode::None);
+        if is_open {
+            old.stage("aborted", 2).await;
+        }
+        let (_broker, native, first) = restored(back_up(&fixture.native).await).await;
+        // The second gateway takes over from one that has revoked the id, and perhaps stored nothing.
+        for is_second in [false, true] {
+            let second = is_second.then(|| TestGateway::start(&native, alone(), OpenDirectory));
+            let gateway = second.as_ref().unwrap_or(&first);
+            old.client = gateway.connect();
+            // The lost history may have given any later epoch.
+            for epoch in 0..4 {
+                old.epoch = epoch;
+                assert_eq!(old.end(true).await, ErrorCode::ProducerFenced, "epoch {epoch}");
+                assert_eq!(old.produce(0, "late").await, Err(ErrorCode::InvalidProducerEpoch));
+                let resume = InitProducerIdRequest {
+                    transactional_id: Some("x".into()),
+                    transaction_timeout_ms: 1_000,
+                    producer_id: old.producer_id,
+                    producer_epoch: epoch,
+                };
+                assert_eq!(old.client.call(resume).await.error_code, ErrorCode::ProducerFenced);
+            }
+            let mut client = gateway.connect();
+            assert_eq!((client.read_committed().await, committed(&mut client).await), (vec!["a".into()], 1));
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_producer_from_after_a_restore_outlasts_the_next_coordinator() {
+    let (fixture, _client) = Fixture::start(&[]).await;
+    TestProducer::init(fixture.gateway.connect()).await.stage("aborted", 1).await;
+    let (_broker, native, first) = restored(back_up(&fixture.native).await).await;
+    let mut producer = TestProducer::init(first.connect()).await;
+    producer.stage("a", 2).await;
+    let second = TestGateway::start(&native, alone(), OpenDirectory);
+    producer.client = second.connect();
+    assert_eq!(producer.end(true).await, ErrorCode::None);
+    assert_eq!(second.connect().read_committed().await, ["a"]);
 }

@@ -124,17 +124,17 @@ async fn a_value_that_an_earlier_release_took_can_be_sent_back() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn only_a_new_topic_refuses_timestamps_more_than_an_hour_ahead() {
+async fn only_a_topic_that_0_3_0_has_created_refuses_timestamps_far_ahead_by_default() {
     let (fixture, mut client) = Fixture::start(&[]).await;
     let ahead = |by_ms| {
         batch_with(&Record { time_ms: unix_ms(SystemTime::now()) as i64 + by_ms, ..Record::default() })
     };
-    assert_eq!(client.produce(ahead(HOUR_MS)).await, Ok(0));
-    assert_eq!(client.produce(ahead(2 * HOUR_MS)).await, Err(ErrorCode::InvalidTimestamp));
-    let row = r#"{"id":7,"partitions":1,"changing":true}"#;
+    assert_eq!(client.produce(ahead(2 * HOUR_MS)).await, Ok(0));
+    let row = r#"{"id":7,"partitions":1,"has_old_defaults":false,"changing":true,"level":9}"#;
     fixture.native.records().put("~gateway.kafka.topic", "t", row, None).await.unwrap();
     assert_eq!(client.set("retention.ms", "-1").await, ErrorCode::None);
-    assert_eq!(client.produce(ahead(2 * HOUR_MS)).await, Ok(0));
+    assert_eq!(client.produce(ahead(HOUR_MS)).await, Ok(0));
+    assert_eq!(client.produce(ahead(2 * HOUR_MS)).await, Err(ErrorCode::InvalidTimestamp));
 }
 
 #[tokio::test(start_paused = true)]

@@ -82,6 +82,11 @@ impl Demand {
         self.message_bytes = Some((bytes / count.max(1)).max(1));
     }
 
+    /// Returns the credit of deliveries that will arrive again. A drain has to find them again too.
+    pub(super) fn note_rewound(&mut self, stream: &mut EncodedStream, count: usize) {
+        self.grant(stream, self.granted.saturating_add(count as u32));
+    }
+
     pub(super) fn note_drained(&mut self) {
         let is_exhausted = self.granted > 0 && self.drain == DrainState::Asked;
         self.drain = if is_exhausted { DrainState::Exhausted } else { DrainState::None };

@@ -185,8 +185,14 @@ impl Feed {
         buffer.len() >= count || buffer.iter().map(|(_, delivery)| delivery.size()).sum::<usize>() >= bytes
     }
 
-    /// Whether the feed has ever lost its leader. The feed recovers, but a client that reconnects
-    /// automatically may be better off at another node.
+    /// Whether the feed has ever been without a leader for longer than a move or an election takes. The feed
+    /// keeps trying, but a client that reconnects automatically may be better off at another node.
+    #[must_use]
+    pub fn was_cut_off(&self) -> bool {
+        self.shared.state.lock().was_cut_off
+    }
+
+    /// Whether the feed has ever lost its leader, even for a moment.
     #[must_use]
     pub fn was_interrupted(&self) -> bool {
         self.shared.state.lock().was_interrupted

@@ -30,6 +30,7 @@ pub(super) struct State {
     /// While paused, the feed leases nothing and releases any deliveries that still arrive.
     pub(super) is_paused: bool,
     pub(super) was_interrupted: bool,
+    pub(super) was_cut_off: bool,
     pub(super) error: Option<Error>,
     /// Deliveries since the last check for a stall.
     pub(super) received_count: u64,

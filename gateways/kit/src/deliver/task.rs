@@ -1,12 +1,13 @@
 //! The background task of a feed. It reads the cluster's stream and sends settlements, even while the gateway
 //! is blocked.
 
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::OptionFuture;
 use phalanx_client::{EncodedDelivery, EncodedStream, Error, StreamEvent};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, Sleep, sleep};
 
 use super::Tenure;
 use super::demand::Demand;
@@ -20,6 +21,8 @@ const BUFFER_AGE_MAX: Duration = Duration::from_secs(2);
 const TICK: Duration = Duration::from_millis(100);
 /// How often the leases of [`Tenure::Connection`] are extended. Several attempts in a row may fail.
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(3600);
+/// A stream that has not reconnected within this time counts as cut off. A move or an election takes less.
+const RECOVERY_MAX: Duration = Duration::from_secs(4);
 
 pub(super) struct FeedTask {
     shared: Arc<Shared>,
@@ -28,11 +31,13 @@ pub(super) struct FeedTask {
     /// Whether the stream's credit is withdrawn until the feed resumes.
     is_stopped: bool,
     has_received_since_tick: bool,
+    /// Runs from an interruption until the stream should have reconnected.
+    recovery: Option<Pin<Box<Sleep>>>,
 }
 
 impl FeedTask {
     pub(super) fn new(shared: Arc<Shared>, stream: EncodedStream, tenure: Tenure) -> Self {
-        Self { shared, stream, tenure, is_stopped: false, has_received_since_tick: false }
+        Self { shared, stream, tenure, is_stopped: false, has_received_since_tick: false, recovery: None }
     }
 
     pub(super) async fn run(mut self) {
@@ -77,6 +82,9 @@ impl FeedTask {
                 () = &mut renewal, if self.tenure != Tenure::Deadline => {
                     renewal.as_mut().reset(Instant::now() + renewal_interval);
                     self.stream.extend_leases();
+                }
+                Some(()) = OptionFuture::from(self.recovery.as_mut()) => {
+                    self.check_recovery(&mut shared.state.lock());
                 }
                 event = self.stream.next() => self.handle(event?, &mut shared.state.lock()),
                 () = shared.changed.notified() => {}
@@ -151,6 +159,7 @@ impl FeedTask {
             }
             (StreamEvent::Interrupted, _) => {
                 state.was_interrupted = true;
+                self.recovery = Some(Box::pin(sleep(RECOVERY_MAX)));
                 // The buffered leases may expire unnoticed, and another consumer may get the messages.
                 self.drop_buffer(state);
             }
@@ -159,14 +168,25 @@ impl FeedTask {
         state.wake_gateway();
     }
 
-    /// Discards the buffer after an interruption. A client with a prefetch count would notice a release, so
-    /// its messages are fetched again under their existing leases.
+    /// Discards what an interrupted queue or part has in the buffer. It is fetched again under its leases,
+    /// because a released message counts as redelivered, and may expire or be evicted.
     fn drop_buffer(&mut self, state: &mut State) {
-        let (Some((_, first)), Some((_, last))) = (state.buffer.front(), state.buffer.back()) else { return };
-        if matches!(state.limit, Limit::Prefetch(_)) && self.stream.rewind(first.token(), last.token()) {
-            state.buffer.clear();
-        } else {
-            state.release_buffer();
+        let buffered = state.buffer.iter().map(|(_, delivery)| delivery.token());
+        let Some(rewound) = self.stream.rewind_unused(buffered) else { return state.release_buffer() };
+        if let Limit::Credit(demand) = &mut state.limit
+            && !rewound.is_empty()
+        {
+            demand.note_rewound(&mut self.stream, rewound.len());
+        }
+        state.buffer.retain(|(_, delivery)| rewound.binary_search(&delivery.token()).is_err());
+    }
+
+    /// Tells the gateway if the stream has not recovered from its last interruption.
+    fn check_recovery(&mut self, state: &mut State) {
+        self.recovery = None;
+        if !self.stream.is_attached() {
+            state.was_cut_off = true;
+            state.wake_gateway();
         }
     }
 

@@ -269,6 +269,48 @@ async fn prefetched_messages_keep_their_leases_when_the_leader_changes() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_buffer_is_not_redelivered_when_the_leader_changes_whatever_the_flow_and_the_parts() {
+    let fixture = Fixture::start().await;
+    for (number, flow) in FLOWS.into_iter().enumerate() {
+        for parts in [None, Some(3)] {
+            let queue = format!("q{number}-{}", parts.unwrap_or(0));
+            let mut settings = Extended::<QueueSettings>::default();
+            settings.extra.parts = parts;
+            let admin = fixture.client.admin();
+            admin.extended().create_queue(&queue, "", settings, Annotations::new()).await.unwrap();
+            let feed = fixture.attach(&queue, flow).await;
+            for body in 0..12 {
+                let message = Message::new(vec![body]).group(format!("key{body}"));
+                fixture.client.send(&queue, [message]).await.unwrap();
+            }
+            feed.until(|feed| feed.ready_count() > 0).await.unwrap();
+            sleep(Duration::from_millis(200)).await;
+            fixture.cluster.move_leader(fixture.cluster.leader().await % 3 + 1).await;
+            feed.until(Feed::was_interrupted).await.unwrap();
+            let mut bodies = Vec::new();
+            while bodies.len() < 12 {
+                let delivery = next(&feed).await;
+                assert!(delivery.redelivery().is_none(), "{flow:?} with {parts:?} parts");
+                bodies.push(delivery.decode().message.body[0]);
+                ack(&feed, delivery);
+            }
+            bodies.sort_unstable();
+            assert!(bodies.into_iter().eq(0..12));
+            pass_seconds(10).await;
+            assert!(feed.ready_count() == 0 && !feed.was_cut_off());
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_feed_that_finds_no_leader_says_that_it_is_cut_off() {
+    let mut fixture = Fixture::start().await;
+    let feed = fixture.open("q", Flow::Window).await;
+    fixture.cluster.lose_majority().await;
+    timeout(Duration::from_secs(60), feed.until(Feed::was_cut_off)).await.unwrap().unwrap();
+}
+
+#[tokio::test(start_paused = true)]
 async fn after_an_overdraft_a_window_is_fetched_in_steps_and_in_order() {
     use phalanx_client::DeliveryMemory as _;
 

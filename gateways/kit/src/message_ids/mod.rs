@@ -124,6 +124,13 @@ impl MessageIds {
         self.first_queue(ClusterQueue { cluster: self.cluster, uid }, sequence).uid
     }
 
+    /// Whether a restore or a promotion has brought this message from a former history of its queue.
+    #[must_use]
+    pub fn is_inherited(&self, uid: u64, sequence: u64) -> bool {
+        let queue = ClusterQueue { cluster: self.cluster, uid };
+        self.first_queue(queue, sequence) != queue
+    }
+
     /// Tells a message from the others of its queue, for the deduplication ids of a relay. The sequence alone
     /// does so only in a cluster's first life: a promotion gives sequences again that targets still remember.
     #[must_use]

@@ -110,9 +110,11 @@ impl<'a> Session<'a> {
         let mut write: Option<Write<'_>> = None;
         let mut refreshes = ticks(REFRESH_INTERVAL);
         loop {
-            if self.feed.was_interrupted() {
+            if self.feed.was_cut_off() {
                 // This node may be cut off, and the client's next stream may reach another.
-                return Err(Status::unavailable("The subscription's leader has changed. Connect again."));
+                return Err(Status::unavailable(
+                    "The subscription's leader cannot be reached. Connect again.",
+                ));
             }
             if free.is_some() {
                 self.feed.resume();
@@ -127,7 +129,7 @@ impl<'a> Session<'a> {
             let may_read = self.settler.has_room() && !self.is_half_closed;
             let count_min = self.count_min().filter(|_| free.is_some());
             let has_news = |feed: &Feed| {
-                feed.was_interrupted()
+                feed.was_cut_off()
                     || count_min
                         .is_some_and(|count| feed.is_paused() || feed.has_run(count, RESPONSE_BYTES_MAX))
             };

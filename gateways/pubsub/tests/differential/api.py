@@ -24,8 +24,12 @@ RESOURCES = {"CreateTopic": "Topic", "CreateSubscription": "Subscription"}
 
 def connect(address):
     channel = grpc.insecure_channel(address, [*CHANNEL_OPTIONS.items(), ("grpc.enable_http_proxy", 0)])
-    grpc.channel_ready_future(channel).result(TIMEOUT_S)
+    await_connection(channel)
     return channel
+
+
+def await_connection(channel):
+    grpc.channel_ready_future(channel).result(TIMEOUT_S)
 
 
 def call(channel, method, **fields):
@@ -49,7 +53,11 @@ def named_ack_ids(error):
 
 
 class Stream:
-    """A `StreamingPull` that collects what it gets."""
+    """A `StreamingPull` that collects what it gets.
+
+    Google ends streams with `UNAVAILABLE` at any time, and Phalanx when their leader changes. Like every client
+    library, it then opens another.
+    """
 
     def __init__(self, channel, subscription, limit):
         first = types.StreamingPullRequest.pb()(
@@ -60,7 +68,9 @@ class Stream:
         self._closed = threading.Event()
         self._responses = queue.SimpleQueue()
         stub = channel.stream_stream("/google.pubsub.v1.Subscriber/StreamingPull")
-        self._call = stub(self._requests(first))
+        self._open = lambda: stub(self._requests(first), wait_for_ready=True)
+        self._lock = threading.Lock()
+        self._call = self._open()
         threading.Thread(target=self._read, daemon=True).start()
 
     def take(self):
@@ -73,16 +83,23 @@ class Stream:
         return received
 
     def close(self):
-        self._call.cancel()
-        self._closed.set()
+        with self._lock:
+            self._call.cancel()
+            self._closed.set()
 
     def _requests(self, first):
         yield first.SerializeToString()
         self._closed.wait()
 
     def _read(self):
-        try:
-            for response in self._call:
-                self._responses.put(response)
-        except grpc.RpcError as error:
-            self._responses.put(error)
+        while True:
+            try:
+                for response in self._call:
+                    self._responses.put(response)
+                return
+            except grpc.RpcError as error:
+                with self._lock:
+                    if error.code() != grpc.StatusCode.UNAVAILABLE or self._closed.is_set():
+                        self._responses.put(error)
+                        return
+                    self._call = self._open()

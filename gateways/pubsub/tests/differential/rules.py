@@ -115,6 +115,12 @@ class Rules:
     def drain(self, name, **_):
         self._get(name)
 
+    def empty_streams(self):
+        pass
+
+    def reconnect(self):
+        pass
+
     def _get(self, name):
         require(name in self.subscriptions)
         return self.subscriptions[name]

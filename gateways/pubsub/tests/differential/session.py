@@ -160,6 +160,13 @@ class Session:
         subscriber.take(batch, handle)
         return outcome | {"rest": self._describe(subscriber, received), "failures": failures}
 
+    def empty_streams(self):
+        return {name: self.pull(name) for name, subscriber in self._subscribers.items() if subscriber.is_streaming}
+
+    def reconnect(self):
+        """Follows a crash. Leases and ack ids outlast it, and streams reopen by themselves."""
+        api.await_connection(self._channel)
+
     def _give_back(self, subscriber, ack_ids, expire):
         if ack_ids:
             subscriber.give_back(ack_ids, expire)

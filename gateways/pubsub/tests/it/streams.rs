@@ -1,7 +1,10 @@
 //! `StreamingPull`.
 
+use phalanx_gateway::OpenDirectory;
+use phalanx_gateway_pubsub::Settings;
 use phalanx_gateway_pubsub::api::streaming_pull_response::SubscriptionProperties;
 use phalanx_gateway_pubsub::api::{ReceivedMessage, StreamingPullRequest as Request, StreamingPullResponse};
+use phalanx_gateway_testkit::MemoryCluster;
 use prost::Message as _;
 use serde_json::json;
 use tonic::Code;
@@ -87,6 +90,26 @@ async fn a_stream_keeps_within_its_limits_and_an_ack_by_any_way_makes_room() {
         stream.close();
         assert_eq!(stream.next().await.unwrap(), None);
         assert_eq!(pubsub.native.admin().queue_info("/orders").await.unwrap().leased, 0);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stream_carries_on_under_a_new_leader_and_ends_if_there_is_none() {
+    for is_ordered in [false, true] {
+        let mut cluster = MemoryCluster::start().await;
+        let pubsub = PubSub::on_node(&cluster.client(1), Settings::default(), OpenDirectory).await;
+        create(&pubsub, json!({ "enableMessageOrdering": is_ordered })).await;
+        let mut stream = pinging(&pubsub, first()).await;
+        pubsub.publish(ORDERS, &["before"]).await;
+        let mut received = take(&mut stream, 1).await;
+        cluster.move_leader(3).await;
+        pass_seconds(10).await;
+        pubsub.publish(ORDERS, &["after"]).await;
+        received.extend(take(&mut stream, 1).await);
+        assert_eq!(bodies(&received), ["before", "after"]);
+        ack(&pubsub, &received).await.unwrap();
+        cluster.lose_majority().await;
+        assert_eq!(stream.end().await.code(), Code::Unavailable);
     }
 }
 

@@ -55,11 +55,19 @@ def path_of(prefix, name):
 
 class Client:
     def __init__(self, port, prefix, tick_s):
+        self.port = port
         self.connection = Connection(port)
         self.prefix = prefix
         self.tick_s = tick_s
         #: By entity and purpose. The purpose of a session's receiver is the session's id.
         self.links = {}
+
+    def reconnect(self):
+        self.connection.close()
+        for link in self.connection.links:
+            link.error = ["the connection is lost"]
+        self.connection = Connection(self.port)
+        self.links.clear()
 
     def detach(self, name, purpose=None):
         for key in [key for key in self.links if key[0] == name and purpose in (None, key[1])]:

@@ -42,6 +42,7 @@ def compare(port, program, run):
 @contextmanager
 def side(port, tick_s, run):
     with closing(Session(port, tick_s, run)) as session:
+        run.surroundings.keep_alive = lambda: session.client.connection.keep_alive()
         yield session.perform
 
 
@@ -92,6 +93,21 @@ class Session:
             self.clock.sleep()
             self.client.connection.keep_alive()
             self.model.tick()
+
+    def outwait(self):
+        """Waits until no short timer runs, so that any time may pass before the next step."""
+        while any(self.model.is_near(end) and not self.clock.has_reached(end) for end in self.model.timers()):
+            self.wait(1)
+
+    def leave_sessions(self):
+        """After a crash, a session would stay locked for its whole duration, and nobody could settle in it."""
+        for name, entity in self.entities.items():
+            for session in list(entity.session_locks):
+                self.leave(name, session)
+
+    def reconnect(self):
+        """Follows a crash. Locks outlast their links, and their messages are settled by their tokens."""
+        self.client.reconnect()
 
     def create(self, name, **settings):
         settings = Settings(**settings)

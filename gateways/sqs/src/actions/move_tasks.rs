@@ -38,8 +38,15 @@ pub(super) async fn start(call: &Call, mut input: Input) -> Result<Answer, ApiEr
     let allowed_targets = Box::pin(allowed_targets(call, &source, target.as_deref())).await?;
     let permit = Arc::clone(&call.state.move_tasks).try_acquire_owned();
     let permit = permit.map_err(|_| OVER_LIMIT.with("This node runs too many move tasks."))?;
+    let mut id = uuid(call.request_id("StartMessageMoveTask", &source).to_u128());
+    let is_of_other_call = |known: &MoveTask| {
+        known.id == id && !(call.may_be_retry() && known.destination == destination && known.rate == rate)
+    };
+    if move_task::read(&stored.info.queue.annotations).iter().any(is_of_other_call) {
+        id = uuid(source.client.random_id().to_u128());
+    }
     let task = MoveTask {
-        id: uuid(call.request_id("StartMessageMoveTask", &source).to_u128()),
+        id,
         status: Status::Running,
         destination,
         rate,

@@ -75,7 +75,8 @@ pub(super) async fn receive(call: &Call, mut input: Input) -> Result<Answer, Api
     };
     let mut options = ReceiveOptions::default();
     options.request_id = Some(request_id);
-    options.is_first_attempt = attempt_id.is_none() && !call.may_be_retry;
+    options.is_first_attempt = attempt_id.is_none() && !call.may_be_retry();
+    options.rejects_used_id = true;
     options.messages = messages as u32;
     options.wait = wait;
     // A delete still counts after the last visibility timeout, and a retry gets a whole one.
@@ -91,14 +92,14 @@ pub(super) async fn receive(call: &Call, mut input: Input) -> Result<Answer, Api
         address,
         options,
         // A client that repeats its call gets the messages then.
-        returns_messages: call.invocation_id.is_none() && attempt_id.is_none(),
+        returns_messages: call.invocation.is_none() && attempt_id.is_none(),
         permit: long_poll_permit(call, wait)?,
     };
     let _counted = receive.permit.as_ref().map(|_| GaugeGuard::new(&call.state.metrics.long_polls));
     let received = tokio::select! {
         biased;
         () = call.revoked.cancelled() => return Err(auth::unknown_key()),
-        received = receive.run() => received,
+        received = receive.run_with_own_id(&queue) => received,
         () = call.state.shutdown.cancelled() => {
             // The repetition gets what was leased meanwhile. After an empty answer, nobody would ask for it.
             receive.options.wait = Duration::ZERO;
@@ -184,6 +185,24 @@ struct PendingReceive {
 impl PendingReceive {
     async fn run(&self) -> Result<Vec<ReceivedMessage>, phalanx_client::Error> {
         self.address.client.receive_as(&self.address.name, self.consumer, self.options.clone()).await
+    }
+
+    /// Takes a random id if another call has used that of this one. No retry can find its messages then.
+    async fn run_with_own_id(
+        &mut self,
+        queue: &StoredQueue,
+    ) -> Result<Vec<ReceivedMessage>, phalanx_client::Error> {
+        loop {
+            match self.run().await {
+                Err(phalanx_client::Error::AlreadyExists { .. }) if self.options.rejects_used_id => {}
+                received => return received,
+            }
+            let request_id = self.address.client.random_id();
+            self.options.request_id = Some(request_id);
+            self.options.rejects_used_id = false;
+            self.consumer = consumer(queue, request_id);
+            self.returns_messages = true;
+        }
     }
 
     /// What is to be done if the response cannot be sent.

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use phalanx_client::{Message, SendReceipt, Sent};
 use phalanx_gateway::message_ids::MessageIds;
-use phalanx_gateway::publish::SendRequest;
 use phalanx_levels::Feature;
 use serde_json::{Value, json};
 
@@ -45,8 +44,8 @@ pub(super) async fn send(call: &Call, mut input: Input) -> Result<Answer, ApiErr
     let mut messages = vec![std::mem::take(&mut new.message)];
     add_aliases(call, &mut messages);
     sender::write(call, &mut messages).await?;
-    let request = call.send_request("SendMessage", &address);
-    let SendReceipt { sent, queue_uid, .. } = call.state.publisher.send(request, messages).await?;
+    let SendReceipt { sent, queue_uid, .. } =
+        call.send_once("SendMessage", &address, false, messages, |_, _| {}).await?;
     let uid = call.current_uid(&address, &queue, queue_uid, sent[0].sequence).await;
     Ok(new.result(&ids, uid, sent[0]).into())
 }
@@ -90,10 +89,10 @@ pub(super) async fn send_batch(call: &Call, mut input: Input) -> Result<Answer, 
     let ids = call.state.message_ids.ids(queue.info.queue.uid).await?;
     add_aliases(call, &mut messages);
     sender::write(call, &mut messages).await?;
-    let request = SendRequest { may_span_parts: true, ..call.send_request("SendMessageBatch", &address) };
     // A refusal is about the queue or the caller, so the call fails: many programs never read `Failed`.
     // Only a FIFO batch can span parts, and its repetition is deduplicated.
-    let SendReceipt { sent, queue_uid, .. } = call.state.publisher.send(request, messages).await?;
+    let SendReceipt { sent, queue_uid, .. } =
+        call.send_once("SendMessageBatch", &address, true, messages, |_, _| {}).await?;
     let uid = call.current_uid(&address, &queue, queue_uid, sent[0].sequence).await;
     let results = accepted.into_iter().zip(sent).map(|((id, new), sent)| {
         let mut result = new.result(&ids, uid, sent);

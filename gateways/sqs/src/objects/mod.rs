@@ -62,8 +62,7 @@ impl SqsCatalog {
             signed_region: None,
             base_url: self.base_url.clone(),
             path: None,
-            invocation_id: None,
-            may_be_retry: false,
+            invocation: None,
             trace_header: None,
         })
     }

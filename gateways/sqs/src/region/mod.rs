@@ -13,6 +13,7 @@ use std::sync::Once;
 use std::time::Duration;
 
 use phalanx_client::{AccessAction, Annotations, Client, Error};
+use phalanx_gateway::upgrade::{LevelStep, UpgradeNote};
 use phalanx_gateway::{LookupCache, Retention};
 use phalanx_levels::Feature;
 
@@ -21,7 +22,7 @@ use crate::call::{Call, QueueAddress};
 use crate::config::is_region;
 use crate::queue::cache::AGE_MAX;
 use crate::queue::{Arn, name};
-use crate::sns::topic::naming::stored_name;
+use crate::sns::topic::naming::{TOPIC_SUFFIX, stored_name};
 
 /// The region that has created a queue or topic.
 pub(crate) const ANNOTATION: &str = "sqs.region";
@@ -177,8 +178,9 @@ impl<'a> RegionalName<'a> {
             warn_if_unrecorded(&scoped_stored, Box::pin(records::pin(&client, &scoped_stored, region)).await);
             return Ok(own(scoped, has_scoped));
         }
-        if shared.exists && self.may(AccessAction::Observe, &stored) && features.has(Feature::Regions) {
-            warn_if_unrecorded(&stored, Box::pin(note_shared_use(&client, &stored, region)).await);
+        if shared.exists && self.may(AccessAction::Observe, &stored) {
+            let noted = note_shared_use(&client, &stored, region, features.has(Feature::Regions));
+            warn_if_unrecorded(&stored, Box::pin(noted).await);
         }
         Ok(if is_shared || !features.has(Feature::Regions) { shared } else { own(plain.clone(), false) })
     }
@@ -215,12 +217,29 @@ impl<'a> RegionalName<'a> {
 
 /// Records that a region uses a shared name. After a deletion, a shared name belongs to the one region that
 /// has used it, or stays shared among several.
-async fn note_shared_use(client: &Client, stored: &str, region: &str) -> Result<(), Error> {
-    if records::claim(client, stored, region).await? {
-        Ok(())
+async fn note_shared_use(client: &Client, stored: &str, region: &str, may_claim: bool) -> Result<(), Error> {
+    let is_alone = if may_claim {
+        records::first_user(client, stored).await?.is_none_or(|first| first == region)
+            && records::claim(client, stored, region).await?
     } else {
-        records::pin(client, stored, region).await
+        records::note_user(client, stored, region).await?
+    };
+    if is_alone { Ok(()) } else { records::pin(client, stored, region).await }
+}
+
+/// Names the queues and topics that several regions use, because their programs rely on what the level ends.
+pub(crate) async fn preview_upgrade(client: &Client, step: LevelStep) -> Result<Vec<UpgradeNote>, Error> {
+    if !step.reaches(Feature::Regions) {
+        return Ok(Vec::new());
     }
+    let text = "clients of several regions use it. It stays shared, also if it is created again, but under a \
+                new name each region gets its own";
+    let shared = records::pinned(client).await?.filter(|name| region_in(name).is_none());
+    let note = |name: String| match name.strip_suffix(TOPIC_SUFFIX) {
+        Some(topic) => UpgradeNote::change(&format!("topic {topic}"), text),
+        None => UpgradeNote::change(&format!("queue {name}"), text),
+    };
+    Ok(shared.map(note).collect())
 }
 
 /// A full catalog must not stop messages. The next read tries again.

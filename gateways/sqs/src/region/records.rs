@@ -3,6 +3,9 @@
 //! A *claim* assigns a plain name to a region. Claims are stored in a fixed number of buckets, because
 //! temporary queues would fill the catalog with a record each. A *pin* covers the rare name that a claim does
 //! not explain: a plain name stays shared, and a qualified one stays in use.
+//!
+//! Below feature level 10, nothing is claimed by using it. Buckets of the same form have the *first user* of
+//! each name then, so that a second region can pin it.
 
 use std::collections::BTreeMap;
 
@@ -17,6 +20,10 @@ const BUCKET_COUNT: u128 = 1024;
 const BUCKET_CLAIMS_MAX: usize = 64;
 /// A full bucket must fit a record. No longer region fits a qualified name, bytes.
 const REGION_BYTES_MAX: usize = 255;
+/// Begins the keys of the buckets with claims. No queue or topic has such a name, so it is no pin's key.
+const CLAIMS: &str = "~claims-";
+/// Begins the keys of the buckets with first users.
+const FIRST_USERS: &str = "~users-";
 
 #[derive(Default)]
 struct ClaimBucket {
@@ -26,9 +33,8 @@ struct ClaimBucket {
 }
 
 impl ClaimBucket {
-    async fn read(client: &Client, stored: &str) -> Result<Self, Error> {
-        let key = bucket_key(stored);
-        let Some(record) = client.records().get(KIND, &key).await? else { return Ok(Self::default()) };
+    async fn read(client: &Client, key: &str) -> Result<Self, Error> {
+        let Some(record) = client.records().get(KIND, key).await? else { return Ok(Self::default()) };
         let claims = serde_json::from_slice(&record.value).map_err(|error| Error::Invalid {
             message: format!("the record {key} of the kind {KIND} is damaged: {error}"),
         })?;
@@ -45,34 +51,53 @@ impl ClaimBucket {
     }
 }
 
-/// No queue or topic of SQS or SNS has such a name, so it is no pin's key.
-fn bucket_key(stored: &str) -> String {
-    format!("~claims-{}", hashed_id(&[stored]).to_u128() % BUCKET_COUNT)
+fn bucket_key(prefix: &str, stored: &str) -> String {
+    format!("{prefix}{}", hashed_id(&[stored]).to_u128() % BUCKET_COUNT)
 }
 
 /// The region that has a plain name.
 pub(super) async fn claimant(client: &Client, stored: &str) -> Result<Option<String>, Error> {
-    Ok(ClaimBucket::read(client, stored).await?.claimant(stored).cloned())
+    Ok(ClaimBucket::read(client, &bucket_key(CLAIMS, stored)).await?.claimant(stored).cloned())
+}
+
+/// The region that has used a name first below feature level 10.
+pub(super) async fn first_user(client: &Client, stored: &str) -> Result<Option<String>, Error> {
+    Ok(ClaimBucket::read(client, &bucket_key(FIRST_USERS, stored)).await?.claimant(stored).cloned())
+}
+
+/// Makes `region` the first user of a name that has none. Returns whether it is that.
+pub(super) async fn note_user(client: &Client, stored: &str, region: &str) -> Result<bool, Error> {
+    enter(client, &bucket_key(FIRST_USERS, stored), stored, region).await
 }
 
 /// Gives a plain name to `region` if it is free. Returns whether that region has it.
 pub(super) async fn claim(client: &Client, stored: &str, region: &str) -> Result<bool, Error> {
+    enter(client, &bucket_key(CLAIMS, stored), stored, region).await
+}
+
+async fn enter(client: &Client, key: &str, stored: &str, region: &str) -> Result<bool, Error> {
     if region.len() > REGION_BYTES_MAX {
         return Err(Error::Invalid { message: format!("a region has at most {REGION_BYTES_MAX} bytes") });
     }
     // Each lost race adds a claim to the bucket, so this ends when that is full at the latest.
     loop {
-        let mut bucket = ClaimBucket::read(client, stored).await?;
+        let mut bucket = ClaimBucket::read(client, key).await?;
         if let Some(claimant) = bucket.claimant(stored) {
             return Ok(claimant == region);
         }
         bucket.claims.insert(stored.to_owned(), region.to_owned());
         let value = serde_json::to_vec(&bucket.claims).expect("a map of texts is JSON");
-        match client.records().put(KIND, &bucket_key(stored), value, Some(bucket.version)).await {
+        match client.records().put(KIND, key, value, Some(bucket.version)).await {
             Err(Error::VersionMismatch { .. }) => {}
             written => return written.map(|_| true),
         }
     }
+}
+
+/// The names in Phalanx that are pinned, plain and qualified.
+pub(super) async fn pinned(client: &Client) -> Result<impl Iterator<Item = String> + use<>, Error> {
+    let records = client.records().list(KIND, "").await?;
+    Ok(records.into_iter().map(|record| record.key).filter(|key| !key.starts_with('~')))
 }
 
 pub(super) async fn is_pinned(client: &Client, stored: &str) -> Result<bool, Error> {

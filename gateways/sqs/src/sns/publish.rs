@@ -6,7 +6,6 @@ use std::sync::Arc;
 use phalanx_client::limits::{HEADERS_BYTES_MAX, LARGE_HEADERS_BYTES_MAX};
 use phalanx_client::{Id, Message, SendReceipt};
 use phalanx_gateway::message_ids::uuid;
-use phalanx_gateway::publish::SendRequest;
 use phalanx_levels::Feature;
 use serde_json::{Value, json};
 
@@ -64,30 +63,26 @@ struct Publisher<'a> {
     call: &'a Call,
     topic: TopicAddress,
     known: Arc<KnownTopic>,
-    request_id: Id,
     is_fifo: bool,
     messages: Vec<Message>,
+    /// The id of each message within the call.
+    entry_ids: Vec<String>,
     /// Total size of the messages, as SNS counts it.
     bytes: usize,
 }
 
 impl<'a> Publisher<'a> {
     async fn new(call: &'a Call, topic: TopicAddress) -> Result<Self, ApiError> {
-        let address = QueueAddress {
-            client: topic.client.clone(),
-            account: topic.arn.account.clone(),
-            name: topic.name.clone(),
-        };
         // The cache is shared, and must not tell a stranger which topics there are.
         call.require_send(&topic.client, &topic.name)?;
         let known = call.state.sns.topics.find(&call.state, topic.client.namespace(), &topic.name).await;
         Ok(Self {
             call,
             known: known.map_err(topic_error)?,
-            request_id: call.request_id("Publish", &address),
             is_fifo: name::is_fifo(&topic.arn.resource),
             topic,
             messages: Vec::new(),
+            entry_ids: Vec::new(),
             bytes: 0,
         })
     }
@@ -119,8 +114,8 @@ impl<'a> Publisher<'a> {
         // A duplicate must get the id of its original. So where a relay can do it, the id follows from the
         // sequence.
         if !self.is_fifo || self.known.may_have_bindings {
-            let id = uuid(hashed_id(&[&self.request_id.to_string(), entry_id]).to_u128());
-            message = message.header(headers::TOPIC_MESSAGE_ID, id);
+            // This takes the room of the id, which is known only when the message is sent.
+            message = message.header(headers::TOPIC_MESSAGE_ID, uuid(0));
         }
         if let Some(subject) = input.text("Subject")? {
             if !(1..=SUBJECT_CHARS_MAX).contains(&subject.chars().count()) {
@@ -137,6 +132,7 @@ impl<'a> Publisher<'a> {
         self.add_texts(&mut message, &other_texts).await?;
         message.body = text.into();
         self.messages.push(message);
+        self.entry_ids.push(entry_id.to_owned());
         self.bytes += bytes;
         Ok(())
     }
@@ -221,12 +217,16 @@ impl<'a> Publisher<'a> {
         }
         add_aliases(self.call, &mut messages);
         sender::write(self.call, &mut messages).await?;
-        let id_of = |message| headers::text(message, headers::TOPIC_MESSAGE_ID).map(str::to_owned);
-        let ids: Vec<Option<String>> = messages.iter().map(id_of).collect();
+        let mut ids = Vec::new();
+        let label =
+            |request_id, messages: &mut [Message]| ids = set_ids(request_id, &self.entry_ids, messages);
         let by_sequence = self.call.state.message_ids.ids(self.known.uid).await?;
-        let request = SendRequest::new(&self.topic.client, self.call.caller.as_deref(), &self.topic.name);
-        let request = SendRequest { id: self.request_id, ..request };
-        let receipt = self.call.state.publisher.send(request, messages).await;
+        let address = QueueAddress {
+            client: self.topic.client.clone(),
+            account: self.topic.arn.account.clone(),
+            name: self.topic.name.clone(),
+        };
+        let receipt = self.call.send_once("Publish", &address, false, messages, label).await;
         let SendReceipt { sent, queue_uid, .. } = receipt.map_err(topic_error)?;
         let may_be_new =
             queue_uid.map_or(sent[0].sequence <= YOUNG_SEQUENCE_MAX, |uid| uid != self.known.uid);
@@ -242,6 +242,17 @@ impl<'a> Publisher<'a> {
         });
         Ok(results.collect())
     }
+}
+
+/// Derives the id of each message that has the header for one, and returns the ids.
+fn set_ids(request_id: Id, entry_ids: &[String], messages: &mut [Message]) -> Vec<Option<String>> {
+    let set = |(message, entry_id): (&mut Message, &String)| {
+        let header = message.headers.get_mut(headers::TOPIC_MESSAGE_ID)?;
+        let id = uuid(hashed_id(&[&request_id.to_string(), entry_id]).to_u128());
+        *header = id.clone().into();
+        Some(id)
+    };
+    messages.iter_mut().zip(entry_ids).map(set).collect()
 }
 
 fn header_bytes(message: &Message) -> usize {

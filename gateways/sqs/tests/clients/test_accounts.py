@@ -61,3 +61,19 @@ def test_regions_have_their_own_queues_and_the_log_names_ambiguous_clients(phala
         connect(endpoint, "sns", **JAVA).list_topics()
         warnings = ["a second region uses a name", "acts in the default account"]
         wait_until("the log has both warnings", lambda: all(one in nodes.log(1).read_text() for one in warnings))
+
+
+def test_the_preview_names_a_queue_of_two_regions_and_it_stays_shared_when_it_is_created_again(phalanx):
+    with Cluster(phalanx, nodes=(1,), shards=1, first_level=9, **GATEWAY) as nodes:
+        endpoint = endpoint_of(nodes, 1)
+        producer, consumer = (connect(endpoint, "sqs", region_name=region) for region in ("us-east-1", "eu-west-1"))
+        for sqs, name in [(producer, "both"), (consumer, "both"), (producer, "alone")]:
+            sqs.send_message(QueueUrl=sqs.create_queue(QueueName=name)["QueueUrl"], MessageBody="old")
+        preview = nodes.ask("cluster", "upgrade", "--dry-run")["objects"]
+        assert [note["object"] for note in preview if note["protocol"] == "sqs"] == ["queue both"]
+        nodes.raise_level()
+        nodes.ask("queue", "delete", "both", "--yes", "--force")
+        producer.send_message(QueueUrl=producer.create_queue(QueueName="both")["QueueUrl"], MessageBody="new")
+        url = consumer.create_queue(QueueName="both")["QueueUrl"]
+        [message] = consumer.receive_message(QueueUrl=url, WaitTimeSeconds=20)["Messages"]
+        assert message["Body"] == "new"

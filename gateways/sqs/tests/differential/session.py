@@ -22,6 +22,8 @@ COUNTS = [f"ApproximateNumberOfMessages{state}" for state in ("", "NotVisible", 
 @contextmanager
 def side(address, run):
     with closing(Session(address, run)) as session:
+        # The server would close an idle connection, and the next call opens another.
+        run.surroundings.keep_alive = session.client.http.close
         yield lambda step: step.call(session)
 
 
@@ -55,6 +57,10 @@ class Session:
 
     def wait(self, seconds):
         time.sleep(seconds)
+
+    def reconnect(self):
+        """Follows a crash. No call was open, and a receipt handle outlasts its connection, so nothing changes."""
+        self.client.http.close()
 
     def queue(self, name, **settings):
         """Creates a queue, or changes the given settings."""

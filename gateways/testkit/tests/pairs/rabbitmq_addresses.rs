@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use phalanx_amqp10_wire::{
-    Attach, AttachTarget, Body, Coordinator, DeliveryState, Disposition, Frame, Header, Map, Message,
+    Attach, AttachTarget, Body, Coordinator, DeliveryState, Disposition, End, Frame, Header, Map, Message,
     Properties, Role, TransactionRequest, Transfer, Value, condition,
 };
 use phalanx_client::{Client, Id};
@@ -412,7 +412,7 @@ async fn a_commit_reaches_the_other_queues_of_an_exchange_if_one_was_deleted() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_release_counts_towards_the_delivery_limit_but_is_no_failure() {
+async fn a_release_does_not_count_towards_the_delivery_limit() {
     let mut test = Scenario::start().await;
     let arguments = Map::new()
         .with("x-queue-type", "quorum")
@@ -422,17 +422,29 @@ async fn a_release_counts_towards_the_delivery_limit_but_is_no_failure() {
     test.manage("PUT", "/queues/limited", Map::new().with("durable", true).with("arguments", arguments))
         .await;
     test.send("/queues/limited", &message("m"), None).await;
-    for delivery in 0..4 {
+    for delivery in 0..25 {
         let received = test.receive("/queues/limited").await;
         let header = received.message.header.as_ref().unwrap();
         assert_eq!((header.delivery_count, header.first_acquirer), (0, delivery == 0));
-        assert_eq!(test.client.settle(&received, DeliveryState::Released).await, DeliveryState::Released);
+        let count = received.message.message_annotations.get("x-delivery-count");
+        assert_eq!(count.and_then(Value::as_i64), (delivery > 0).then_some(delivery));
+        let message_annotations = Map::new();
+        let modified = DeliveryState::Modified {
+            delivery_failed: false,
+            undeliverable_here: false,
+            message_annotations,
+        };
+        if let Some(outcome) =
+            [Some(DeliveryState::Released), Some(modified), None][delivery as usize % 3].take()
+        {
+            assert_eq!(test.client.settle(&received, outcome).await, DeliveryState::Released);
+        }
+        test.client.detach(received.link).await;
     }
-    assert_eq!(test.receive("/queues/dead").await.message.body, message("m").body);
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_end_of_a_link_counts_towards_the_delivery_limit_and_keeps_the_order() {
+async fn the_end_of_a_session_counts_towards_the_delivery_limit_and_keeps_the_order() {
     let mut test = Scenario::start().await;
     let arguments = Map::new()
         .with("x-queue-type", "quorum")
@@ -445,9 +457,12 @@ async fn the_end_of_a_link_counts_towards_the_delivery_limit_and_keeps_the_order
     }
     let link = test.client.attach(receiver("/queues/once")).await.unwrap();
     assert_eq!(test.client.drain(link, 9).await.len(), 2);
-    test.client.detach(link).await;
+    // A later session would get the free channel, which this client does not expect.
+    let dead = test.client.attach(receiver("/queues/dead")).await.unwrap();
+    test.client.write(Frame::new(link, End::default())).await;
+    test.client.flow(dead, 2, false).await;
     for body in ["a", "b"] {
-        assert_eq!(test.receive("/queues/dead").await.message.body, message(body).body);
+        assert_eq!(test.client.receive(dead).await.message.body, message(body).body);
     }
 }
 

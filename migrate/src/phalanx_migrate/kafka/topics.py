@@ -46,7 +46,7 @@ def read(source: Cluster, target: Cluster, name: str, partition_count: int, exis
         for key, entry in entries.items()
         if entry.value is not None and (key in ALWAYS_COPIED or not entry.is_default)
     }
-    # The default is one hour in Phalanx and Kafka 4. Earlier brokers have none, or one for both directions.
+    # The default is one hour in Kafka 4 and Phalanx 0.3.0. Earlier brokers have none, or one for both directions.
     ahead_ms = entries[AHEAD_MAX].value if AHEAD_MAX in entries else NO_LIMIT
     if ahead_ms == NO_LIMIT:
         ahead_ms = settings.get("message.timestamp.difference.max.ms", NO_LIMIT)

@@ -1,5 +1,6 @@
 """What a protocol supplies, and the verdict on one program."""
 
+import os
 import traceback
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import closing
@@ -61,6 +62,9 @@ class Judge:
             if missing := [known.case for known in self.known if known.case not in cases]:
                 raise ValueError(f"the table of differences in {self.page} has no row for {missing}")
 
+    def program(self, seed: int) -> list[Step]:
+        return list(self.generate(Random(seed)))
+
     def verdict(self, program: list[Step], run: Run) -> Verdict:
         verdict = Verdict()
         try:
@@ -79,7 +83,7 @@ class Judge:
         for difference in differences:
             known = next((known for known in self.known if known.matches(difference)), None)
             if known is None:
-                details = f"expected: {_brief(difference.expected)}\nPhalanx:  {_brief(difference.observed)}"
+                details = "expected: {}\nPhalanx:  {}".format(*_brief(difference.expected, difference.observed))
                 verdict.findings.append(Finding(self.signature(difference), difference.program, details))
                 return
             verdict.known.add(known.case)
@@ -88,6 +92,9 @@ class Judge:
                 return
 
 
-def _brief(outcome: object) -> str:
-    text = repr(outcome)
-    return text if len(text) <= OUTCOME_CHARACTERS_MAX else f"{text[:OUTCOME_CHARACTERS_MAX]}..."
+def _brief(*outcomes: object) -> list[str]:
+    """Cuts long outcomes around the first place where they differ."""
+    texts = list(map(repr, outcomes))
+    start = max(0, len(os.path.commonprefix(texts)) - OUTCOME_CHARACTERS_MAX // 2)
+    end = start + OUTCOME_CHARACTERS_MAX
+    return ["..." * (start > 0) + text[start:end] + "..." * (len(text) > end) for text in texts]

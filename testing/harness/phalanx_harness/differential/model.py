@@ -45,9 +45,10 @@ class AgainstModel:
         check = self.model()
         with self.phalanx(run) as phalanx:
             for count, step in enumerate(program, 1):
-                began_s = time.monotonic()
-                outcome = phalanx(deepcopy(step))
-                ended_s = time.monotonic()
+                with run.surroundings.step(count - 1):
+                    began_s = time.monotonic()
+                    outcome = phalanx(deepcopy(step))
+                    ended_s = time.monotonic()
                 try:
                     check(Event(deepcopy(step), deepcopy(outcome), began_s, ended_s))
                 except Violation as violation:
@@ -65,7 +66,8 @@ class Guided:
         with self.phalanx(run) as phalanx:
             for count, step in enumerate(program, 1):
                 try:
-                    phalanx(deepcopy(step))
+                    with run.surroundings.step(count - 1):
+                        phalanx(deepcopy(step))
                 except Violation as violation:
                     yield Difference(program[:count], violation.allowed, violation.observed, violation.rule)
 

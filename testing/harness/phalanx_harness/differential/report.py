@@ -9,6 +9,7 @@ from pathlib import Path
 
 from .judge import Finding, Verdict
 from .steps import format_program
+from .tally import Tally
 
 SHOWN_LABELS_MAX = 8
 FILE_STEM_CHARACTERS_MAX = 60
@@ -32,13 +33,14 @@ class Group:
 class Report:
     inconclusive_percent_max: float
     #: Labels by the case in the manual.
-    known: dict[str, list[str]]
+    known: dict[str, list[str]] = field(default_factory=dict)
     #: Labels by reason.
     inconclusive: dict[str, list[str]] = field(default_factory=dict)
     findings: dict[str, Group] = field(default_factory=dict)
     #: Each program counts once: as failed, inconclusive, known or equal.
     counts: Counter[str] = field(default_factory=Counter)
     ended_by_known_count: int = 0
+    disturbances: Tally = field(default_factory=Tally)
 
     def add(self, label: str, verdict: Verdict) -> None:
         for case in verdict.known:
@@ -59,9 +61,9 @@ class Report:
             self.ended_by_known_count += verdict.is_ended_by_known
 
     def check(self) -> None:
-        """Fails the test after a finding, or if too many programs were inconclusive."""
-        if self.findings:
-            raise AssertionError("\n".join([self.summary(), *self.findings]))
+        """Fails the test after a finding, a disturbance without effect, or too many inconclusive programs."""
+        if problems := [*self.findings, *self.disturbances.problems()]:
+            raise AssertionError("\n".join([self.summary(), *problems]))
         if 100 * self.counts["inconclusive"] > self.inconclusive_percent_max * self.counts.total():
             raise AssertionError(f"over {self.inconclusive_percent_max}% are inconclusive. {self.summary()}")
 
@@ -92,6 +94,8 @@ class Report:
         lines = [str(group) for group in self.groups()]
         lines += [f"known: {case}: {_listed(labels)}" for case, labels in self.known.items()]
         lines += [f"inconclusive: {why}: {_listed(labels)}" for why, labels in self.inconclusive.items()]
+        if self.disturbances.asked:
+            lines += [*self.disturbances.problems(), str(self.disturbances)]
         return "\n".join([*lines, self.summary()])
 
 

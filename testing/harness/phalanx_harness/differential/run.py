@@ -2,11 +2,14 @@
 
 import secrets
 from collections.abc import Callable, Generator
-from contextlib import AbstractContextManager
+from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass, field
 from typing import Any
 
 from .steps import Step
+
+#: Matches the name of any run.
+RUN_NAME = "p[0-9a-f]{12}"
 
 
 class Inconclusive(Exception):
@@ -17,12 +20,31 @@ class InvalidProgram(Exception):
     """The program has no defined outcome, as when shrinking has removed the creation of a consumer."""
 
 
+class Surroundings:
+    """What happens to Phalanx around a program's steps. Here it is nothing."""
+
+    def __init__(self) -> None:
+        #: Where the program has its objects. A comparison that uses another namespace sets it.
+        self.namespace = "default"
+        #: Is called every few seconds while the program waits between two steps. A session may set it.
+        self.keep_alive: Callable[[], object] = lambda: None
+
+    def step(self, position: int) -> AbstractContextManager[None]:
+        """Phalanx takes the step with this index inside the block."""
+        return nullcontext()
+
+    def is_disturbed(self) -> bool:
+        """Whether a disturbance that the program has asked for is still going on."""
+        return False
+
+
 @dataclass(frozen=True)
 class Run:
     #: A fresh prefix for the names of objects, the same on both sides: lower-case letters and digits.
     name: str = field(default_factory=lambda: f"p{secrets.token_hex(6)}")
     #: Shrinking decides nothing, so its runs may use shorter timeouts.
     is_shrinking: bool = False
+    surroundings: Surroundings = field(default_factory=Surroundings)
 
 
 @dataclass(frozen=True)

@@ -23,8 +23,8 @@ class Eventually:
 class AgainstServer:
     original: Side
     phalanx: Side
-    #: Whether both take each step before either takes the next. Otherwise the original runs the whole
-    #: program first, so that one side's waits do not use up the other's leases.
+    #: Whether both take each step, Phalanx first, before either takes the next. Otherwise the original runs
+    #: the whole program first, so that one side's waits do not use up the other's leases.
     lockstep: bool = False
     #: How long a difference in an `Eventually` must last.
     agree_s: float = 30
@@ -55,7 +55,9 @@ class AgainstServer:
         with self.phalanx(run) as phalanx:
             for count, step in enumerate(program, 1):
                 # Some clients change the dictionaries that they are given.
-                expected, observed = _settle(original(deepcopy(step)), phalanx(deepcopy(step)), timeout_s)
+                with run.surroundings.step(count - 1):
+                    observed = phalanx(deepcopy(step))
+                    expected, observed = _settle(original(deepcopy(step)), observed, timeout_s)
                 if expected != observed:
                     yield Difference(program[:count], expected, observed)
 

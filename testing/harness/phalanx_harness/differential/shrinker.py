@@ -1,16 +1,24 @@
 """Removes steps and options for as long as a finding with the same signature remains."""
 
 import time
+from collections.abc import Callable, Iterable
 
-from .judge import Finding, Judge
+from .judge import Finding, Verdict
 from .options import Options
 from .run import Run
 from .steps import Step, format_program
 
 
 class Shrinker:
-    def __init__(self, judge: Judge, finding: Finding, options: Options) -> None:
-        self._judge = judge
+    def __init__(
+        self,
+        verdict: Callable[[list[Step], Run], Verdict],
+        simpler: Callable[[Step], Iterable[Step]],
+        finding: Finding,
+        options: Options,
+    ) -> None:
+        self._verdict = verdict
+        self._simpler = simpler
         self._smallest = finding
         self._run_count_max = options.shrink_runs
         self._deadline_s = time.monotonic() + options.shrink_s
@@ -37,7 +45,7 @@ class Shrinker:
     def _simplify_steps(self) -> None:
         index = 0
         while index < len(self._smallest.program):
-            simpler = self._judge.simpler(self._smallest.program[index])
+            simpler = self._simpler(self._smallest.program[index])
             if not any(self._replace(index, index + 1, [step]) for step in simpler):
                 index += 1
 
@@ -48,7 +56,7 @@ class Shrinker:
         if (text := format_program(program)) in self._tried:
             return False
         self._tried.add(text)
-        for finding in self._judge.verdict(program, Run(is_shrinking=True)).findings:
+        for finding in self._verdict(program, Run(is_shrinking=True)).findings:
             if finding.signature == self._smallest.signature:
                 self._smallest = finding
                 return True

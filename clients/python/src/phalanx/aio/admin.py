@@ -363,13 +363,23 @@ class Admin(AccessAdmin, TopicAdmin, BindingAdmin, PeekAdmin, StatsAdmin):
         response = await self._core.call(rpc.GET_STANDBYS, pb.GetStandbysRequest(), Idempotency.READ_ONLY)
         return [StandbyNode.from_wire(node) for node in response.nodes]
 
-    async def promote(self, *, dry_run: bool = False, force: bool = False) -> Promotion:
+    async def promote(
+        self, *, dry_run: bool = False, force: bool = False, stop_first_region: bool = False, rehearsal: bool = False
+    ) -> Promotion:
         """Promotes the standby region that this client is connected to into an independent cluster.
 
         This cannot be undone. Call it until `waits_for` is `None`. Use the client without `connect` or
         `with`, because these wait for a node that serves requests.
+
+        :param force: promote despite objections, except that the first region serves.
+        :param stop_first_region: promote although the first region serves, and stop it permanently.
+        :param rehearsal: never stop the first region. Both clusters then deliver the same messages.
         """
-        request = pb.PromoteRequest(dry_run=dry_run, force=force)
+        request = pb.PromoteRequest(dry_run=True, force=force, stop_first_region=stop_first_region, rehearsal=rehearsal)
+        # An older node would ignore the field, and stop the first region.
+        if rehearsal and not (await self._core.call(rpc.PROMOTE, request, Idempotency.IDEMPOTENT)).is_rehearsal:
+            raise errors.Other("this standby runs a version that cannot rehearse a promotion", reason="UNSUPPORTED")
+        request.dry_run = dry_run
         return Promotion.from_wire(await self._core.call(rpc.PROMOTE, request, Idempotency.IDEMPOTENT))
 
     async def add_shards(self, total: int) -> int:

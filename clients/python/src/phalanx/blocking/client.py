@@ -498,9 +498,13 @@ class Admin(AccessAdmin, TopicAdmin, BindingAdmin, PeekAdmin, StatsAdmin):
         """Returns the standby nodes and their lag. Works with both cluster members and standby nodes."""
         return loop.run(self._aio.standbys())
 
-    def promote(self, *, dry_run: bool = False, force: bool = False) -> Promotion:
+    def promote(
+        self, *, dry_run: bool = False, force: bool = False, stop_first_region: bool = False, rehearsal: bool = False
+    ) -> Promotion:
         """Promotes a standby region into an independent cluster. See :meth:`phalanx.aio.Admin.promote`."""
-        return loop.run(self._aio.promote(dry_run=dry_run, force=force))
+        return loop.run(
+            self._aio.promote(dry_run=dry_run, force=force, stop_first_region=stop_first_region, rehearsal=rehearsal)
+        )
 
     def add_shards(self, total: int) -> int:
         """Adds shards until the cluster has `total`, waits until they accept queues, and returns their

@@ -273,7 +273,7 @@ class AppliedPolicy(_message.Message):
     def __init__(self, name: _Optional[str] = ..., precedence: _Optional[int] = ..., settings: _Optional[_Union[QueueSettings, _Mapping]] = ...) -> None: ...
 
 class CreateQueueRequest(_message.Message):
-    __slots__ = ("namespace", "name", "settings", "colocate_with", "annotations", "owner", "declaration")
+    __slots__ = ("namespace", "name", "settings", "colocate_with", "annotations", "owner", "declaration", "redeclared_uid")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     SETTINGS_FIELD_NUMBER: _ClassVar[int]
@@ -281,6 +281,7 @@ class CreateQueueRequest(_message.Message):
     ANNOTATIONS_FIELD_NUMBER: _ClassVar[int]
     OWNER_FIELD_NUMBER: _ClassVar[int]
     DECLARATION_FIELD_NUMBER: _ClassVar[int]
+    REDECLARED_UID_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     name: str
     settings: QueueSettings
@@ -288,7 +289,8 @@ class CreateQueueRequest(_message.Message):
     annotations: Annotations
     owner: str
     declaration: Declaration
-    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., settings: _Optional[_Union[QueueSettings, _Mapping]] = ..., colocate_with: _Optional[str] = ..., annotations: _Optional[_Union[Annotations, _Mapping]] = ..., owner: _Optional[str] = ..., declaration: _Optional[_Union[Declaration, _Mapping]] = ...) -> None: ...
+    redeclared_uid: int
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., settings: _Optional[_Union[QueueSettings, _Mapping]] = ..., colocate_with: _Optional[str] = ..., annotations: _Optional[_Union[Annotations, _Mapping]] = ..., owner: _Optional[str] = ..., declaration: _Optional[_Union[Declaration, _Mapping]] = ..., redeclared_uid: _Optional[int] = ...) -> None: ...
 
 class KnownSettings(_message.Message):
     __slots__ = ("level", "level_max")
@@ -317,14 +319,18 @@ class UpdateQueueRequest(_message.Message):
     def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., settings: _Optional[_Union[QueueSettings, _Mapping]] = ..., if_version: _Optional[int] = ..., uid: _Optional[int] = ..., annotations: _Optional[_Union[Annotations, _Mapping]] = ..., known: _Optional[_Union[KnownSettings, _Mapping]] = ...) -> None: ...
 
 class DeleteQueueRequest(_message.Message):
-    __slots__ = ("namespace", "name", "uid")
+    __slots__ = ("namespace", "name", "uid", "if_empty", "if_unused")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     UID_FIELD_NUMBER: _ClassVar[int]
+    IF_EMPTY_FIELD_NUMBER: _ClassVar[int]
+    IF_UNUSED_FIELD_NUMBER: _ClassVar[int]
     namespace: str
     name: str
     uid: int
-    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., uid: _Optional[int] = ...) -> None: ...
+    if_empty: bool
+    if_unused: bool
+    def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ..., uid: _Optional[int] = ..., if_empty: bool = ..., if_unused: bool = ...) -> None: ...
 
 class DeleteQueueResponse(_message.Message):
     __slots__ = ()
@@ -619,7 +625,7 @@ class GetQueueRequest(_message.Message):
     def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ...) -> None: ...
 
 class QueueInfo(_message.Message):
-    __slots__ = ("queue", "ready", "leased", "delayed", "bytes", "groups", "oldest_age_ms", "next_sequence", "producers", "sent_total", "acked_total", "delivered_total", "redelivered_total", "consumers", "leader_node", "unseen", "marks", "expired_total", "parked", "leaving", "dead_lettered_total", "priorities", "dropped_total", "last_consumer", "last_consumer_left_ms", "parts")
+    __slots__ = ("queue", "ready", "leased", "delayed", "bytes", "groups", "oldest_age_ms", "next_sequence", "producers", "sent_total", "acked_total", "delivered_total", "redelivered_total", "consumers", "leader_node", "unseen", "marks", "expired_total", "parked", "leaving", "dead_lettered_total", "priorities", "dropped_total", "last_consumer", "last_consumer_left_ms", "parts", "is_ending")
     QUEUE_FIELD_NUMBER: _ClassVar[int]
     READY_FIELD_NUMBER: _ClassVar[int]
     LEASED_FIELD_NUMBER: _ClassVar[int]
@@ -646,6 +652,7 @@ class QueueInfo(_message.Message):
     LAST_CONSUMER_FIELD_NUMBER: _ClassVar[int]
     LAST_CONSUMER_LEFT_MS_FIELD_NUMBER: _ClassVar[int]
     PARTS_FIELD_NUMBER: _ClassVar[int]
+    IS_ENDING_FIELD_NUMBER: _ClassVar[int]
     queue: Queue
     ready: int
     leased: int
@@ -672,7 +679,8 @@ class QueueInfo(_message.Message):
     last_consumer: ConsumerInfo
     last_consumer_left_ms: int
     parts: _containers.RepeatedCompositeFieldContainer[PartInfo]
-    def __init__(self, queue: _Optional[_Union[Queue, _Mapping]] = ..., ready: _Optional[int] = ..., leased: _Optional[int] = ..., delayed: _Optional[int] = ..., bytes: _Optional[int] = ..., groups: _Optional[int] = ..., oldest_age_ms: _Optional[int] = ..., next_sequence: _Optional[int] = ..., producers: _Optional[int] = ..., sent_total: _Optional[int] = ..., acked_total: _Optional[int] = ..., delivered_total: _Optional[int] = ..., redelivered_total: _Optional[int] = ..., consumers: _Optional[_Iterable[_Union[ConsumerInfo, _Mapping]]] = ..., leader_node: _Optional[int] = ..., unseen: _Optional[int] = ..., marks: _Optional[_Iterable[_Union[Mark, _Mapping]]] = ..., expired_total: _Optional[int] = ..., parked: _Optional[int] = ..., leaving: _Optional[int] = ..., dead_lettered_total: _Optional[int] = ..., priorities: _Optional[_Iterable[_Union[PriorityInfo, _Mapping]]] = ..., dropped_total: _Optional[int] = ..., last_consumer: _Optional[_Union[ConsumerInfo, _Mapping]] = ..., last_consumer_left_ms: _Optional[int] = ..., parts: _Optional[_Iterable[_Union[PartInfo, _Mapping]]] = ...) -> None: ...
+    is_ending: bool
+    def __init__(self, queue: _Optional[_Union[Queue, _Mapping]] = ..., ready: _Optional[int] = ..., leased: _Optional[int] = ..., delayed: _Optional[int] = ..., bytes: _Optional[int] = ..., groups: _Optional[int] = ..., oldest_age_ms: _Optional[int] = ..., next_sequence: _Optional[int] = ..., producers: _Optional[int] = ..., sent_total: _Optional[int] = ..., acked_total: _Optional[int] = ..., delivered_total: _Optional[int] = ..., redelivered_total: _Optional[int] = ..., consumers: _Optional[_Iterable[_Union[ConsumerInfo, _Mapping]]] = ..., leader_node: _Optional[int] = ..., unseen: _Optional[int] = ..., marks: _Optional[_Iterable[_Union[Mark, _Mapping]]] = ..., expired_total: _Optional[int] = ..., parked: _Optional[int] = ..., leaving: _Optional[int] = ..., dead_lettered_total: _Optional[int] = ..., priorities: _Optional[_Iterable[_Union[PriorityInfo, _Mapping]]] = ..., dropped_total: _Optional[int] = ..., last_consumer: _Optional[_Union[ConsumerInfo, _Mapping]] = ..., last_consumer_left_ms: _Optional[int] = ..., parts: _Optional[_Iterable[_Union[PartInfo, _Mapping]]] = ..., is_ending: bool = ...) -> None: ...
 
 class PartInfo(_message.Message):
     __slots__ = ("name", "uid", "shard", "leader_node", "ready", "leased", "sent_total", "next_sequence")
@@ -1895,28 +1903,36 @@ class StandbyNode(_message.Message):
     def __init__(self, node: _Optional[int] = ..., peer_address: _Optional[str] = ..., lag_ms: _Optional[int] = ...) -> None: ...
 
 class PromoteRequest(_message.Message):
-    __slots__ = ("dry_run", "force")
+    __slots__ = ("dry_run", "force", "stop_first_region", "rehearsal")
     DRY_RUN_FIELD_NUMBER: _ClassVar[int]
     FORCE_FIELD_NUMBER: _ClassVar[int]
+    STOP_FIRST_REGION_FIELD_NUMBER: _ClassVar[int]
+    REHEARSAL_FIELD_NUMBER: _ClassVar[int]
     dry_run: bool
     force: bool
-    def __init__(self, dry_run: bool = ..., force: bool = ...) -> None: ...
+    stop_first_region: bool
+    rehearsal: bool
+    def __init__(self, dry_run: bool = ..., force: bool = ..., stop_first_region: bool = ..., rehearsal: bool = ...) -> None: ...
 
 class PromoteResponse(_message.Message):
-    __slots__ = ("waits_for", "cluster_id", "former_cluster_id", "groups", "absent_nodes", "objections")
+    __slots__ = ("waits_for", "cluster_id", "former_cluster_id", "groups", "absent_nodes", "objections", "is_rehearsal", "needs_consent")
     WAITS_FOR_FIELD_NUMBER: _ClassVar[int]
     CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
     FORMER_CLUSTER_ID_FIELD_NUMBER: _ClassVar[int]
     GROUPS_FIELD_NUMBER: _ClassVar[int]
     ABSENT_NODES_FIELD_NUMBER: _ClassVar[int]
     OBJECTIONS_FIELD_NUMBER: _ClassVar[int]
+    IS_REHEARSAL_FIELD_NUMBER: _ClassVar[int]
+    NEEDS_CONSENT_FIELD_NUMBER: _ClassVar[int]
     waits_for: str
     cluster_id: bytes
     former_cluster_id: bytes
     groups: _containers.RepeatedCompositeFieldContainer[PromotedGroup]
     absent_nodes: _containers.RepeatedScalarFieldContainer[int]
     objections: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, waits_for: _Optional[str] = ..., cluster_id: _Optional[bytes] = ..., former_cluster_id: _Optional[bytes] = ..., groups: _Optional[_Iterable[_Union[PromotedGroup, _Mapping]]] = ..., absent_nodes: _Optional[_Iterable[int]] = ..., objections: _Optional[_Iterable[str]] = ...) -> None: ...
+    is_rehearsal: bool
+    needs_consent: bool
+    def __init__(self, waits_for: _Optional[str] = ..., cluster_id: _Optional[bytes] = ..., former_cluster_id: _Optional[bytes] = ..., groups: _Optional[_Iterable[_Union[PromotedGroup, _Mapping]]] = ..., absent_nodes: _Optional[_Iterable[int]] = ..., objections: _Optional[_Iterable[str]] = ..., is_rehearsal: bool = ..., needs_consent: bool = ...) -> None: ...
 
 class PromotedGroup(_message.Message):
     __slots__ = ("group", "complete_until_ms", "dropped_queues", "dropped_count", "emptied_queues", "emptied_count")

@@ -290,7 +290,7 @@ class Failure(_message.Message):
     def __init__(self, reason: _Optional[str] = ..., message: _Optional[str] = ..., consumed: bool = ..., retry_delay_ms: _Optional[int] = ...) -> None: ...
 
 class ReceiveRequest(_message.Message):
-    __slots__ = ("namespace", "queue", "consumer_id", "request_id", "max_messages", "wait_ms", "lease_ms", "repeated", "auto_ack", "sequences", "remember_ms", "held_group", "keep_parked", "include_ready", "selector", "probe", "dead_letter_at_receive", "renew_on_repeat", "expire_deferred", "group_mode", "returns_last")
+    __slots__ = ("namespace", "queue", "consumer_id", "request_id", "max_messages", "wait_ms", "lease_ms", "repeated", "auto_ack", "sequences", "remember_ms", "held_group", "keep_parked", "include_ready", "selector", "probe", "dead_letter_at_receive", "renew_on_repeat", "expire_deferred", "reject_used_id", "group_mode", "returns_last")
     NAMESPACE_FIELD_NUMBER: _ClassVar[int]
     QUEUE_FIELD_NUMBER: _ClassVar[int]
     CONSUMER_ID_FIELD_NUMBER: _ClassVar[int]
@@ -310,6 +310,7 @@ class ReceiveRequest(_message.Message):
     DEAD_LETTER_AT_RECEIVE_FIELD_NUMBER: _ClassVar[int]
     RENEW_ON_REPEAT_FIELD_NUMBER: _ClassVar[int]
     EXPIRE_DEFERRED_FIELD_NUMBER: _ClassVar[int]
+    REJECT_USED_ID_FIELD_NUMBER: _ClassVar[int]
     GROUP_MODE_FIELD_NUMBER: _ClassVar[int]
     RETURNS_LAST_FIELD_NUMBER: _ClassVar[int]
     namespace: str
@@ -331,9 +332,10 @@ class ReceiveRequest(_message.Message):
     dead_letter_at_receive: bool
     renew_on_repeat: bool
     expire_deferred: bool
+    reject_used_id: bool
     group_mode: GroupMode
     returns_last: bool
-    def __init__(self, namespace: _Optional[str] = ..., queue: _Optional[str] = ..., consumer_id: _Optional[bytes] = ..., request_id: _Optional[bytes] = ..., max_messages: _Optional[int] = ..., wait_ms: _Optional[int] = ..., lease_ms: _Optional[int] = ..., repeated: bool = ..., auto_ack: bool = ..., sequences: _Optional[_Iterable[int]] = ..., remember_ms: _Optional[int] = ..., held_group: bool = ..., keep_parked: bool = ..., include_ready: bool = ..., selector: _Optional[str] = ..., probe: bool = ..., dead_letter_at_receive: bool = ..., renew_on_repeat: bool = ..., expire_deferred: bool = ..., group_mode: _Optional[_Union[GroupMode, str]] = ..., returns_last: bool = ...) -> None: ...
+    def __init__(self, namespace: _Optional[str] = ..., queue: _Optional[str] = ..., consumer_id: _Optional[bytes] = ..., request_id: _Optional[bytes] = ..., max_messages: _Optional[int] = ..., wait_ms: _Optional[int] = ..., lease_ms: _Optional[int] = ..., repeated: bool = ..., auto_ack: bool = ..., sequences: _Optional[_Iterable[int]] = ..., remember_ms: _Optional[int] = ..., held_group: bool = ..., keep_parked: bool = ..., include_ready: bool = ..., selector: _Optional[str] = ..., probe: bool = ..., dead_letter_at_receive: bool = ..., renew_on_repeat: bool = ..., expire_deferred: bool = ..., reject_used_id: bool = ..., group_mode: _Optional[_Union[GroupMode, str]] = ..., returns_last: bool = ...) -> None: ...
 
 class ReceiveResponse(_message.Message):
     __slots__ = ("deliveries", "ready", "queue_uid", "first_delivered_ms", "available", "remembered")

@@ -309,15 +309,17 @@ class Books(_message.Message):
     def __init__(self, name: _Optional[str] = ..., uid: _Optional[int] = ..., is_topic: bool = ..., accepted: _Optional[int] = ..., here: _Optional[int] = ..., ends: _Optional[_Iterable[_Union[EndCount, _Mapping]]] = ..., since_ms: _Optional[int] = ..., deleted_ms: _Optional[int] = ..., is_upper_bound: bool = ...) -> None: ...
 
 class EndCount(_message.Message):
-    __slots__ = ("reason", "count", "last_ms", "recent", "per_second")
+    __slots__ = ("reason", "count", "last_ms", "recent", "per_second", "recent_expected")
     REASON_FIELD_NUMBER: _ClassVar[int]
     COUNT_FIELD_NUMBER: _ClassVar[int]
     LAST_MS_FIELD_NUMBER: _ClassVar[int]
     RECENT_FIELD_NUMBER: _ClassVar[int]
     PER_SECOND_FIELD_NUMBER: _ClassVar[int]
+    RECENT_EXPECTED_FIELD_NUMBER: _ClassVar[int]
     reason: _messages_pb2.EndReason
     count: int
     last_ms: int
     recent: int
     per_second: float
-    def __init__(self, reason: _Optional[_Union[_messages_pb2.EndReason, str]] = ..., count: _Optional[int] = ..., last_ms: _Optional[int] = ..., recent: _Optional[int] = ..., per_second: _Optional[float] = ...) -> None: ...
+    recent_expected: int
+    def __init__(self, reason: _Optional[_Union[_messages_pb2.EndReason, str]] = ..., count: _Optional[int] = ..., last_ms: _Optional[int] = ..., recent: _Optional[int] = ..., per_second: _Optional[float] = ..., recent_expected: _Optional[int] = ...) -> None: ...

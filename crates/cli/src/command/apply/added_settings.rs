@@ -9,21 +9,32 @@ use phalanx_levels::added_settings::{ANNOTATION, keys};
 use crate::annotations::DeclaredAnnotations;
 use crate::command::export;
 use crate::gateway_data::is_internal;
-use crate::resources::{DEAD_LETTER, DeclaredQueue, ResourceFile};
+use crate::resources::{DEAD_LETTER, DeclaredQueue, KeptSetting, ResourceFile, ResourceKind};
 use crate::terminal::output::note;
 
 const DEAD_LETTER_ON: &str = "dead_letter_on";
 
-/// Copies from `current` the added settings that `file` does not name.
-pub(super) fn keep_added(file: &mut ResourceFile, current: &ResourceFile, of_gateways: &BTreeSet<String>) {
+/// Copies from `current` the added settings that `file` does not name, and returns them.
+pub(super) fn keep_added(
+    file: &mut ResourceFile,
+    current: &ResourceFile,
+    of_gateways: &BTreeSet<String>,
+) -> Vec<KeptSetting> {
     let current: BTreeMap<_, _> = current.queues.iter().map(|queue| (&queue.name, queue)).collect();
     let mut kept = Vec::new();
+    let mut all = Vec::new();
     for wanted in file.queues.iter_mut().filter(|wanted| !of_gateways.contains(&wanted.name)) {
         let Some(queue) = current.get(&wanted.name) else { continue };
         let kept_keys = keep_settings(wanted, queue);
         if !kept_keys.is_empty() {
             kept.push(format!("{} ({})", wanted.name, kept_keys.join(", ")));
         }
+        let (kind, name) = (ResourceKind::Queue.noun(), &wanted.name);
+        all.extend(kept_keys.into_iter().map(|key| KeptSetting {
+            kind: kind.to_owned(),
+            name: name.clone(),
+            key,
+        }));
         keep_list(wanted, queue);
     }
     if let Some(names) = export::some_of(kept) {
@@ -32,6 +43,7 @@ pub(super) fn keep_added(file: &mut ResourceFile, current: &ResourceFile, of_gat
             escape_line(&names)
         ));
     }
+    all
 }
 
 /// Returns the keys that it has copied.

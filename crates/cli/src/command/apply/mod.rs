@@ -3,6 +3,7 @@
 mod added_settings;
 mod footprints;
 mod later_partitions;
+mod memory;
 mod namespace_plan;
 mod native_steps;
 mod object_steps;
@@ -91,6 +92,7 @@ pub fn read(path: &Path, common: &CommonArgs) -> Result<ResourceFile, Failure> {
     file.is_level_inferred = file.known_level.is_none();
     file.known_level = file.known_level.max(Some(level));
     for part in &mut file.namespaces {
+        part.is_level_inferred = file.is_level_inferred && part.known_level.is_none();
         part.known_level = part.known_level.max(file.known_level);
     }
     Ok(file)
@@ -134,6 +136,23 @@ fn check_refusals(plans: &[NamespacePlan]) -> Outcome {
 }
 
 async fn run(client: &Client, plans: &[NamespacePlan]) -> Outcome {
+    // Settings are remembered first and forgotten last, because a run can fail halfway.
+    let mut remembered = Vec::new();
+    for plan in plans {
+        if let Some(declared) = &plan.declared_settings
+            && memory::change(&plan.client, |applied| applied.add(declared)).await
+        {
+            remembered.push((&plan.client, declared));
+        }
+    }
+    run_steps(client, plans).await?;
+    for (client, declared) in remembered {
+        memory::change(client, |applied| applied.replace(declared)).await;
+    }
+    Ok(())
+}
+
+async fn run_steps(client: &Client, plans: &[NamespacePlan]) -> Outcome {
     let count: usize = plans.iter().map(|plan| plan.native.steps.len() + plan.objects.len()).sum();
     let bar = progress::bar(Some(count as u64), "done");
     let outcome = Box::pin(run_stages(&Objects::new(client.clone()), plans, &bar)).await;

@@ -11,13 +11,14 @@ use phalanx_gateway::objects::{Change, Definition, ObjectError, ObjectId, Object
 use phalanx_host::PROTOCOLS;
 
 use super::added_settings::keep_added;
+use super::memory;
 use super::object_steps::{CONCURRENT_REQUESTS_MAX, ObjectStep};
 use crate::command::export;
 use crate::gateway_data::Ownership;
 use crate::object_kinds::{self, title};
 use crate::resources::{
-    DeclaredPolicy, DeclaredSchedule, KNOWN_LEVEL, Observed, POLICY, Plan, Resource, ResourceChange,
-    ResourceFile, SCHEDULE, plan,
+    AppliedSettings, DeclaredPolicy, DeclaredSchedule, KNOWN_LEVEL, KeptSetting, Observed, POLICY, Plan,
+    Resource, ResourceChange, ResourceFile, SCHEDULE, plan,
 };
 use crate::terminal::output::{Failure, Outcome, note};
 
@@ -36,6 +37,10 @@ pub(super) struct NamespacePlan {
     pub(super) is_export: bool,
     /// The native names whose steps run after all others, because of [their spellings](super::spellings).
     pub(super) postponed: BTreeSet<String>,
+    /// The settings that stay although the file omits them.
+    pub(super) kept: Vec<KeptSetting>,
+    /// What the cluster is to remember of the file. `None`: nothing new, or it says which settings it knows.
+    pub(super) declared_settings: Option<AppliedSettings>,
 }
 
 /// The native steps, by when they run.
@@ -60,14 +65,14 @@ impl NamespacePlan {
         observed.of_gateways = owned.map(Resource::name).collect();
         observed.of_gateways.extend(existing.iter().flat_map(route_names));
         let mut defined = Vec::new();
-        let mut of_objects = BTreeSet::new();
         for protocol in PROTOCOLS.0 {
-            let definitions = current_definitions(&client, protocol, file, prune).await?;
-            let stored = definitions.iter().flat_map(|definition| &definition.stored);
-            of_objects.extend(stored.map(|stored| stored.name().to_owned()));
-            defined.push((protocol, definitions));
+            defined.push((protocol, current_definitions(&client, protocol, file, prune).await?));
         }
-        let file = &completed(file, &current, &mut observed, &of_objects, &defined);
+        let stored = defined.iter().flat_map(|(_, definitions)| definitions).flat_map(|one| &one.stored);
+        let mut of_objects: BTreeSet<_> = stored.map(|stored| stored.name().to_owned()).collect();
+        let (applied, declared_settings) = recall(&client, file, &existing).await?;
+        let (file, kept) = completed(file, &current, &mut observed, &of_objects, &defined, &applied);
+        let file = &file;
         for (protocol, _) in &defined {
             of_objects.extend(adoptable_names(protocol, file));
         }
@@ -98,6 +103,8 @@ impl NamespacePlan {
             existing,
             is_export: file.is_export,
             postponed: BTreeSet::new(),
+            kept,
+            declared_settings,
         };
         for (protocol, definitions) in defined {
             let mut others = plan.add_declared(protocol, file, definitions, prune).await?;
@@ -259,15 +266,36 @@ impl NamespacePlan {
     }
 }
 
-/// Returns `file` completed with the settings and secrets that it cannot contain. Also fills in
-/// [`Observed::unexported`]. `defined` has the native names that gateway objects consist of.
+/// The settings that earlier files have set, and [`NamespacePlan::declared_settings`].
+async fn recall(
+    client: &Client,
+    file: &ResourceFile,
+    existing: &[Resource],
+) -> Result<(AppliedSettings, Option<AppliedSettings>), Failure> {
+    if !file.is_level_inferred {
+        return Ok(Default::default());
+    }
+    let (applied, _) = memory::read(client).await?;
+    let mut declared = AppliedSettings::of(file);
+    // A caller with narrow rights may neither write the record nor see all queues, so it must not tidy up.
+    if applied.agrees_with(&declared) {
+        return Ok((applied, None));
+    }
+    declared.forget_deleted(&applied, existing);
+    Ok((applied, Some(declared)))
+}
+
+/// Returns `file` completed with the settings and secrets that it cannot contain, and the settings that are
+/// kept. Also fills in [`Observed::unexported`]. `defined` has the native names that gateway objects consist
+/// of.
 fn completed(
     file: &ResourceFile,
     current: &ResourceFile,
     observed: &mut Observed,
     defined: &BTreeSet<String>,
     objects: &[(&Protocol, Vec<Definition>)],
-) -> ResourceFile {
+    applied: &AppliedSettings,
+) -> (ResourceFile, Vec<KeptSetting>) {
     let mut exported = ResourceFile { covers: file.covers.clone(), ..current.clone() };
     export::trim(&mut exported, observed.clone(), defined, &[]);
     observed.unexported = current.resources().iter().map(|one| (one.kind(), one.name())).collect();
@@ -276,17 +304,18 @@ fn completed(
     }
     let mut file = file.clone();
     export::unmask_native(&mut file, current);
-    keep_added(&mut file, current, &observed.of_gateways);
-    let mut kept = file.keep_unknown(current.clone(), exported, &observed.of_gateways);
+    let mut kept = keep_added(&mut file, current, &observed.of_gateways);
+    let mut unknown = file.keep_unknown(current.clone(), exported, &observed.of_gateways, applied);
     for (protocol, definitions) in objects {
         export::unmask_objects(&mut file, protocol.name, definitions);
-        kept.extend(file.keep_unknown_overlays(protocol.name, definitions));
+        unknown.extend(file.keep_unknown_overlays(protocol.name, definitions, applied));
     }
-    if let Some(level) = kept.values().max() {
-        let keys = listed(kept.keys().copied());
+    if let Some(level) = unknown.iter().map(|(_, level)| level).max() {
+        let keys = listed(unknown.iter().map(|(one, _)| one.key).collect::<BTreeSet<_>>());
         note(&format!("kept, since the file may be older: {keys} (`{KNOWN_LEVEL} = {level}` resets them)"));
     }
-    file
+    kept.extend(unknown.into_iter().map(|(one, _)| one));
+    (file, kept)
 }
 
 fn stored_names(resources: &[Resource]) -> BTreeSet<String> {

@@ -1,5 +1,6 @@
 //! Formats a plan as text and as JSON.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
 use phalanx_formats::escape::escape_line;
@@ -32,12 +33,14 @@ pub(super) fn text(plans: &[NamespacePlan]) -> String {
 
 /// The plans as JSON: a list of namespaces if the file has one, or else a single plan.
 pub(super) fn json(plans: &[NamespacePlan], file: &ResourceFile, is_dry_run: bool) -> Value {
+    let kept_json = |((kind, name), settings)| json!({ "kind": kind, "name": name, "settings": settings });
     let json_of = |plan: &NamespacePlan| {
         json!({
             "namespace": plan.client.namespace(),
             "dry_run": is_dry_run,
             "steps": steps(plan),
             "unchanged": plan.native.unchanged,
+            "kept": kept(plan).into_iter().map(kept_json).collect::<Vec<_>>(),
             "unnamed": plan.native.unnamed,
             "of_gateways": plan.native.of_gateways,
             "refusals": plan.refusals,
@@ -66,7 +69,16 @@ fn text_of(plan: &NamespacePlan) -> String {
             let _ = writeln!(out, "    {}", escape_line(detail));
         }
     }
-    let _ = write!(out, "{} to change, {} as declared", steps.len(), plan.native.unchanged);
+    let mut kept = kept(plan);
+    let kept_count = kept.len();
+    for step in &steps {
+        kept.remove(&(step.kind.clone(), step.name.clone()));
+    }
+    let as_declared = plan.native.unchanged.saturating_sub(kept.len());
+    let _ = write!(out, "{} to change, {as_declared} as declared", steps.len());
+    if kept_count > 0 {
+        let _ = write!(out, ", {kept_count} with settings that the file omits");
+    }
     if let count @ 1.. = plan.native.unnamed.len() {
         let _ = write!(out, ", {count} not named and kept (--prune deletes them)");
     }
@@ -74,6 +86,15 @@ fn text_of(plan: &NamespacePlan) -> String {
         let _ = write!(out, ", {count} of gateways kept");
     }
     out
+}
+
+/// The keys of the settings that stay although the file omits them, by kind and name.
+fn kept(plan: &NamespacePlan) -> BTreeMap<(String, String), BTreeSet<&'static str>> {
+    let mut all = BTreeMap::<_, BTreeSet<_>>::new();
+    for one in &plan.kept {
+        all.entry((one.kind.clone(), mask_url(&one.name))).or_default().insert(one.key);
+    }
+    all
 }
 
 fn steps(plan: &NamespacePlan) -> Vec<ShownStep<'_>> {

@@ -33,10 +33,12 @@ use crate::args::{ClusterCommand, CommonArgs, StatusArgs};
 use crate::command::connect_to;
 use crate::command::server::recover;
 use crate::context::ClusterConnection;
-use crate::terminal::output::{Outcome, note, show};
+use crate::terminal::output::{Failure, Outcome, note, show};
 
 /// Pause between two status requests while the command waits.
 const POLL_PAUSE: Duration = Duration::from_millis(500);
+/// After this many statuses in a row that show no drain, somebody must have resumed the node.
+const STALE_POLLS_MAX: u32 = 60;
 
 /// Result of `cluster drain`, `resume`, `replace` and `remove`.
 #[derive(Serialize)]
@@ -56,7 +58,10 @@ struct LeaderJson {
 pub async fn run(command: ClusterCommand, common: &CommonArgs) -> Outcome {
     match command {
         ClusterCommand::Recover(args) => return recover::run(args, common).await,
-        ClusterCommand::Promote { dry_run, force } => return standby::promote(dry_run, force, common).await,
+        ClusterCommand::Promote { dry_run, force, stop_first_region, rehearsal } => {
+            let first = standby::first_region(stop_first_region, rehearsal);
+            return standby::promote(dry_run, force, first, common).await;
+        }
         ClusterCommand::Upgrade { dry_run, yes } => {
             return Box::pin(upgrade::run(dry_run, yes, common)).await;
         }
@@ -156,11 +161,18 @@ fn changed(common: &CommonArgs, node: u64, state: &'static str, text: &str) -> O
 /// Waits until a node has no replicas, and reports the progress on standard error.
 async fn wait_until_drained(admin: &Admin, node: u64) -> Outcome {
     let mut last_note = String::new();
+    let mut polls_in_service = 0;
     loop {
         let status = admin.status().await?;
         let Some(row) = status.nodes.iter().find(|row| row.node == node) else { return Ok(()) };
-        if row.state != "draining" {
-            return Ok(());
+        match row.state.as_str() {
+            "draining" => polls_in_service = 0,
+            // The responding node may not have applied the change yet.
+            "up" | "joining" if polls_in_service < STALE_POLLS_MAX => polls_in_service += 1,
+            "up" | "joining" => {
+                return Err(Failure::new(format!("node {node} is in service, and not drained")));
+            }
+            _ => return Ok(()),
         }
         let moving = status.placements.iter().find(|placement| !placement.doing.is_empty());
         let moving =

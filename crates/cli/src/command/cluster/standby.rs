@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use phalanx_client::{Admin, PromoteMode, PromotedGroup, Promotion, StandbyNode, Standbys};
+use phalanx_client::{Admin, FirstRegion, PromoteMode, PromotedGroup, Promotion, StandbyNode, Standbys};
 use phalanx_formats::escape::escape_line;
 use phalanx_proto::health::STANDBY_LAG_MS_MAX;
 use serde_json::{Value, json};
@@ -125,7 +125,15 @@ pub(super) async fn forget(admin: &Admin, address: &str, common: &CommonArgs) ->
     show(common.output, &json!({ "forgotten": address }), || format!("the standby at {address} is forgotten"))
 }
 
-pub(super) async fn promote(dry_run: bool, force: bool, common: &CommonArgs) -> Outcome {
+pub(super) fn first_region(stop_first_region: bool, rehearsal: bool) -> FirstRegion {
+    match (stop_first_region, rehearsal) {
+        (_, true) => FirstRegion::Keep,
+        (true, false) => FirstRegion::Stop,
+        (false, false) => FirstRegion::Lost,
+    }
+}
+
+pub(super) async fn promote(dry_run: bool, force: bool, first: FirstRegion, common: &CommonArgs) -> Outcome {
     let mode = match (dry_run, force) {
         (true, _) => PromoteMode::DryRun,
         (false, true) => PromoteMode::Forced,
@@ -134,7 +142,7 @@ pub(super) async fn promote(dry_run: bool, force: bool, common: &CommonArgs) -> 
     let admin = admin(common)?;
     let mut last_note = String::new();
     loop {
-        let promotion = admin.promote(mode).await?;
+        let promotion = admin.promote_with(mode, first).await?;
         match &promotion.waits_for {
             Some(why) if dry_run => return Err(Failure::new(format!("a promotion is under way: {why}"))),
             Some(why) => report_progress(&mut last_note, why.clone()),
@@ -161,6 +169,7 @@ fn report_json(promotion: &Promotion) -> Value {
         "groups": promotion.groups.iter().map(group).collect::<Vec<_>>(),
         "absent_nodes": promotion.absent_nodes,
         "objections": promotion.objections,
+        "is_rehearsal": promotion.is_rehearsal,
     })
 }
 
@@ -187,8 +196,13 @@ fn report_text(promotion: &Promotion) -> String {
         lines.push(format!("these nodes take no part, and need an empty data directory afterwards: {nodes}"));
     }
     let label = if promotion.cluster_id.is_some() { "warning" } else { "needs --force" };
-    lines.extend(promotion.objections.iter().map(|why| format!("{label}: {why}")));
+    let mut objections = promotion.objections.iter();
+    lines.extend(objections.by_ref().take(promotion.needs_consent.into()).cloned());
+    lines.extend(objections.map(|why| format!("{label}: {why}")));
     lines.push(match promotion.cluster_id {
+        Some(id) if promotion.is_rehearsal => {
+            format!("this region is cluster {id} now, as a rehearsal: the first region is not stopped")
+        }
         Some(id) => format!("this region is cluster {id} now: keep clients away from the first region"),
         None => "nothing was changed".to_owned(),
     });

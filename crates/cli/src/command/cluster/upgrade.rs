@@ -48,10 +48,7 @@ const GENERAL_CHANGES: &[(Feature, &str)] = &[
         Feature::Markers,
         "Kafka: read_uncommitted also gets open and aborted records; reading settings needs a permission",
     ),
-    (
-        Feature::DedupOptions,
-        "RabbitMQ: `released` counts as a delivery; a deduplication id counts while its message waits",
-    ),
+    (Feature::DedupOptions, "RabbitMQ: a deduplication id counts while its message waits"),
     (
         Feature::Regions,
         "SQS: FIFO queues count every receive; new queues and topics exist only in their region",

@@ -1,5 +1,6 @@
 //! A health verdict with its problems, as `check`, `cluster status` and `top` print it.
 
+use phalanx_client::ConditionKind;
 use phalanx_operator::cluster::{ClusterTrouble, ClusterView};
 use serde::Serialize;
 
@@ -51,7 +52,7 @@ impl Verdict {
         let mut verdict = Self::default();
         for trouble in cluster.troubles() {
             verdict.insert(VerdictLine {
-                level: if trouble.is_critical() { CheckLevel::Critical } else { CheckLevel::Warning },
+                level: level_of(&trouble),
                 what: one_line(&trouble),
                 kind: Some(trouble.kind()),
                 node: trouble.node(),
@@ -85,8 +86,32 @@ impl Verdict {
     }
 }
 
+fn level_of(trouble: &ClusterTrouble) -> CheckLevel {
+    match trouble {
+        // Nodes that are far apart work as they were set up, so their distance must fail no monitor.
+        ClusterTrouble::Reported { kind: ConditionKind::SlowLink, .. } => CheckLevel::Ok,
+        _ if trouble.is_critical() => CheckLevel::Critical,
+        _ => CheckLevel::Warning,
+    }
+}
+
 /// A problem as one safe line. It may quote errors and names, and `|` would start the performance data of
 /// `check`.
 pub fn one_line(trouble: &ClusterTrouble) -> String {
     trouble.to_string().replace(|character: char| character.is_control() || character == '|', " ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_long_link_changes_no_exit_status_and_a_slow_disk_does() {
+        let level = |kind| {
+            let (groups, text) = (Vec::new(), String::new());
+            level_of(&ClusterTrouble::Reported { node: 1, kind, is_critical: false, groups, text })
+        };
+        let levels = [ConditionKind::SlowLink, ConditionKind::SlowDisk].map(level);
+        assert_eq!(levels, [CheckLevel::Ok, CheckLevel::Warning]);
+    }
 }

@@ -9,7 +9,8 @@ use phalanx_host::PROTOCOLS;
 use super::{native, secrets, some_of};
 use crate::gateway_data::{Ownership, is_internal};
 use crate::resources::{
-    DeclaredObject, DeclaredPolicy, DeclaredSchedule, POLICY, Resource, ResourceFile, ResourceKind, SCHEDULE,
+    AppliedSettings, DeclaredObject, DeclaredPolicy, DeclaredSchedule, POLICY, Resource, ResourceFile,
+    ResourceKind, SCHEDULE,
 };
 use crate::terminal::output::Failure;
 
@@ -122,6 +123,7 @@ impl NamespaceExport {
             some_of(taken_over)
                 .map(|names| format!("the declaration of {names}, which a gateway will create")),
         );
+        record_kinds.remove(AppliedSettings::RECORD_KIND);
         let of_programs = some_of(record_kinds.into_iter().filter(|kind| !is_internal(kind)).collect());
         self.left_out.extend(of_programs.map(|kinds| format!("the records of programs: {kinds}")));
         Ok(defined)

@@ -317,6 +317,7 @@ class IbmMq(PasswordClient):
         self.connection.request(method, f"/ibmmq/rest/v3/messaging/qmgr/QM1/queue/{self.name}/{path}", body, headers)
         response = self.connection.getresponse()
         text = response.read().decode()
+        self.headers = response.headers
         assert response.status in (200, 201, 204), (response.status, text)
         return text
 

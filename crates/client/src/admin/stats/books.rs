@@ -59,6 +59,8 @@ pub struct EndCount {
     pub recent: u64,
     /// The average rate over the period of `recent`.
     pub per_second: f64,
+    /// The part of `recent` that the queue expects, such as what `drop-oldest` drops. It warrants no warning.
+    pub recent_expected: u64,
 }
 
 /// The filter for [`Admin::list_books`].
@@ -131,6 +133,7 @@ impl EndCount {
             last_at: time_if_set(end.last_ms),
             recent: end.recent,
             per_second: end.per_second,
+            recent_expected: end.recent_expected,
         })
     }
 }

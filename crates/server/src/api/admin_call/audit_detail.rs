@@ -111,7 +111,7 @@ fn describe_settings(state: &NodeState, asked: &dyn Any, entry: &mut AuditEntry)
             let row = catalog.lookup(&entry.namespace, &entry.name)?;
             let row = Some(row).filter(|row| update.if_version == 0 || row.version == update.if_version)?;
             let (wanted, _) =
-                catalog.complete_update(row, &update, annotations.as_ref(), known_levels(known));
+                catalog.complete_update(row, &update, annotations.as_ref(), known_levels(known)).ok()?;
             Some([row.settings.clone(), catalog.settings_after_update(row, &wanted)?])
         })
     };

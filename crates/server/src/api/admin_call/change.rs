@@ -17,7 +17,7 @@ use phalanx_state_machine::reply::Reply;
 use tokio::time::Instant;
 use tonic::{Response, Status};
 
-use super::{AdminCall, known_levels, new_topic, warn_of_cleared};
+use super::{AdminCall, known_levels, lifetime, new_topic, warn_of_cleared};
 use crate::api::names;
 use crate::api::retry::time_left;
 use crate::auth::guards;
@@ -46,7 +46,17 @@ impl<Q: UnaryMessage> AdminCall<'_, Q> {
         }
         let serve = |replica: Arc<Replica>| {
             let command = command.clone();
-            async move { change(&replica, self.deadline, command).await.map(|row| answer(&row)) }
+            async move {
+                let is_creation =
+                    matches!(command, CommandKind::CreateQueue(_) | CommandKind::CreateAnnotated(_));
+                let last_uid =
+                    replica.group.read(|machine| machine.catalog_state().map_or(0, Catalog::last_uid));
+                let row = change(&replica, self.deadline, command).await?;
+                if is_creation && row.uid <= last_uid {
+                    lifetime::redeclare(self.state, &replica, &row, self.deadline).await?;
+                }
+                Ok(answer(&row))
+            }
         };
         self.at_catalog(CallKind::Write, serve).await
     }
@@ -109,18 +119,18 @@ async fn update_known(
         let completed = replica.group.read(|machine| {
             let catalog = machine.catalog_state()?;
             let row = catalog.lookup(&update.namespace, &update.name)?;
-            let (settings, cleared) =
-                catalog.complete_update(row, update, entries.as_ref(), known_levels(known));
-            let completed = UpdateQueue {
-                settings,
+            let completion = catalog.complete_update(row, update, entries.as_ref(), known_levels(known));
+            let pinned = UpdateQueue {
                 if_version: if update.if_version == 0 { row.version } else { update.if_version },
                 uid: if update.uid == 0 { row.uid } else { update.uid },
                 ..update.clone()
             };
-            Some((completed, cleared))
+            Some((pinned, completion))
         });
-        let (completed, cleared) =
+        let (pinned, completion) =
             completed.ok_or_else(|| status::queue_not_found(&update.namespace, &update.name))?;
+        let (settings, cleared) = completion.map_err(|why| status::invalid("settings", why))?;
+        let completed = UpdateQueue { settings, ..pinned };
         warn_of_cleared(&update.namespace, &update.name, false, &cleared);
         match change(replica, deadline, convert::update_command(completed, annotations.cloned())).await {
             Err(error) if update.if_version == 0 && status::has_reason(&error, Reason::VersionMismatch) => {}
@@ -130,7 +140,11 @@ async fn update_known(
     Err(status::unavailable("these settings are being changed concurrently; retry"))
 }
 
-async fn change(replica: &Replica, deadline: Instant, command: CommandKind) -> Result<QueueEntry, Status> {
+pub(super) async fn change(
+    replica: &Replica,
+    deadline: Instant,
+    command: CommandKind,
+) -> Result<QueueEntry, Status> {
     let is_deletion = matches!(command, CommandKind::DeleteQueue(_));
     wait_founded(replica, deadline).await?;
     if let CommandKind::DeleteQueue(delete) = &command {
@@ -228,7 +242,11 @@ fn is_confirmed(now: &QueueEntry, changed: &QueueEntry) -> bool {
 
 /// Rejects the deletion of a dead-letter queue that a gateway has created for a queue or subscription which
 /// still uses it. Later dead letters would be parked where no client of that gateway looks for them.
-async fn check_not_needed(replica: &Replica, deadline: Instant, delete: &DeleteQueue) -> Result<(), Status> {
+pub(super) async fn check_not_needed(
+    replica: &Replica,
+    deadline: Instant,
+    delete: &DeleteQueue,
+) -> Result<(), Status> {
     if !delete.name.ends_with(OWN_DEAD_LETTER_SUFFIX) {
         return Ok(());
     }

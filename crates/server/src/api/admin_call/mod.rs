@@ -10,6 +10,7 @@ mod audit_diff;
 mod audit_routine;
 mod change;
 mod known_settings;
+mod lifetime;
 mod new_topic;
 mod parts;
 mod secrets;

@@ -62,6 +62,7 @@ impl Standby for AdminApi {
         let call = self.admit(request, &authorize::PROMOTE, |_| RequestTarget::Cluster)?;
         let report = v1::PromoteResponse::decode(own_promotion(call.state).await?.report);
         let mut report = report.map_err(|error| status::internal(error.to_string()))?;
+        succession::check_purpose(call.request, report.is_rehearsal)?;
         if let Some(unled) = members::placements(call.state).await.iter().find(|one| one.leader_node == 0) {
             report.waits_for = format!("group {} has no leader yet", unled.group);
         }

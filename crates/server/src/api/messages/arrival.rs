@@ -22,21 +22,61 @@ use crate::api::retry::time_left;
 use crate::replica::Replica;
 use crate::routing::catalog_reader::has_feature;
 use crate::routing::node_state::NodeState;
-use crate::routing::{dependencies, target_room};
-use crate::status;
+use crate::routing::router::{self, LocalQueue};
+use crate::routing::{dependencies, outbox_order, target_room};
+use crate::{convert, status};
 
 /// Timeout of the check before a commit, and also of the wait after it. Together they stay below the 3 s
 /// after which clients would try another node.
 const WAIT_MAX: Duration = Duration::from_secs(1);
 /// Minimum polling interval. The interval grows to a quarter of the time already waited.
 const POLL_INTERVAL_MIN: Duration = Duration::from_millis(1);
+/// Pause between two questions to the shard that a transaction's queue has left.
+const MOVED_PAUSE: Duration = Duration::from_millis(100);
 
 /// The routes from the outbox to each target that the transaction reaches through it.
 pub(super) fn routes_of(transaction: &Transaction) -> Vec<TransferRoute> {
-    let sent = transaction.sends.iter().map(|send| (send.uid, send.outbox_target));
+    ways_of(transaction).filter(|way| way.source != 0).collect()
+}
+
+/// How the transaction reaches each target. The source is the outbox, or 0 for a direct send.
+fn ways_of(transaction: &Transaction) -> impl Iterator<Item = TransferRoute> {
+    let sent = transaction.sends.iter().map(|send| match send.outbox_target {
+        0 => (0, send.uid),
+        target => (send.uid, target),
+    });
     let staged = transaction.staged.iter().map(|staged| (staged.uid, staged.target));
-    let routes = sent.chain(staged).map(|(source, target)| TransferRoute { source, target });
-    routes.filter(|route| route.target != 0).collect()
+    sent.chain(staged).map(|(source, target)| TransferRoute { source, target })
+}
+
+/// Waits until the transaction cannot overtake the messages of earlier ones with the same queues.
+pub(super) async fn wait_for_earlier(
+    state: &NodeState,
+    replica: &Replica,
+    transaction: &Transaction,
+) -> Result<(), Status> {
+    let settled = transaction.settles.iter().map(|settle| settle.uid);
+    let taken = transaction.takes.iter().map(|take| take.uid);
+    let sources: Vec<QueueUid> = std::iter::once(transaction.uid).chain(settled).chain(taken).collect();
+    let ways: Vec<TransferRoute> = ways_of(transaction).collect();
+    outbox_order::wait_for_earlier(state, replica, &sources, &ways).await
+}
+
+/// Waits until a plain send to the targets of `sends` cannot overtake the messages of the transactions that
+/// have begun with the queue `local`.
+pub(super) async fn wait_before_send(
+    state: &NodeState,
+    local: &LocalQueue,
+    namespace: &str,
+    sends: &[v1::TransactSend],
+) -> Result<(), Status> {
+    let mut ways = Vec::new();
+    for send in sends {
+        let entry = router::find_queue(state, namespace, convert::queue_name("queue", &send.queue)?).await?;
+        let targets = entry.parts().map(|(_, uid)| uid).chain([entry.uid]);
+        ways.extend(targets.map(|target| TransferRoute { source: 0, target }));
+    }
+    outbox_order::wait_for_earlier(state, &local.replica, &[local.uid], &ways).await
 }
 
 /// Rejects a transaction if a target of its outbox messages is full, deleted or unreachable.
@@ -114,13 +154,23 @@ pub(super) async fn wait_again(
     pending: &PendingArrival,
     deadline: Instant,
 ) -> Result<Option<PendingArrival>, Status> {
-    // `pending` comes from the client, so verify that it names an outbox of this namespace and shard.
-    let is_here = state.catalog().group.read(|machine| {
+    // `pending` comes from the client, so verify that it names an outbox of this namespace.
+    let group = state.catalog().group.read(|machine| {
         let row = machine.catalog_state()?.queue(pending.outbox_uid)?;
-        Some(row.group == replica.id() && row.namespace == namespace && row.name.starts_with(OUTBOX_PREFIX))
+        (row.namespace == namespace && row.name.starts_with(OUTBOX_PREFIX)).then_some(row.group)
     });
-    if is_here != Some(true) || pending.target_uids.len() > LARGE_TRANSACTION_QUEUES_MAX {
-        return Err(status::invalid("arriving", "is not from a commit on the present shard of this queue"));
+    let Some(group) = group.filter(|_| pending.target_uids.len() <= LARGE_TRANSACTION_QUEUES_MAX) else {
+        return Err(status::invalid("arriving", "is not from a commit in this namespace"));
+    };
+    // The transaction's queue has moved since the commit, and has left the outbox behind.
+    if group != replica.id() {
+        let routes: Vec<TransferRoute> = pending_routes(pending).collect();
+        if outbox_order::wait_on_shard(state, group, &routes).await.is_ok() {
+            return Ok(None);
+        }
+        // The client asks again at once.
+        tokio::time::sleep(MOVED_PAUSE.min(time_left(deadline) / 2)).await;
+        return Ok(Some(pending.clone()));
     }
     // A new leader that has not applied the commit yet would find the outbox empty.
     dependencies::read_index(replica).await?;
@@ -144,9 +194,10 @@ async fn poll(replica: &Replica, pending: PendingArrival, deadline: Instant) -> 
 /// Whether the outbox still has a message for one of the targets. Messages that were sent after the commit do
 /// not count.
 fn is_waiting(machine: &Machine, pending: &PendingArrival) -> bool {
-    let oldest_ms = |target| {
-        let route = TransferRoute { source: pending.outbox_uid, target };
-        Some(machine.outbox_page(route, 1, 0)?.messages.pop()?.transfer_info?.left_ms)
-    };
-    pending.target_uids.iter().copied().filter_map(oldest_ms).any(|left_ms| left_ms <= pending.committed_ms)
+    pending_routes(pending)
+        .any(|route| outbox_order::first_waiting(machine, route, pending.committed_ms).is_some())
+}
+
+fn pending_routes(pending: &PendingArrival) -> impl Iterator<Item = TransferRoute> {
+    pending.target_uids.iter().map(|target| TransferRoute { source: pending.outbox_uid, target: *target })
 }

@@ -13,9 +13,6 @@
 
 use std::time::Duration;
 
-use futures::future::join_all;
-use phalanx_os::process_stamp;
-use phalanx_proto::raft::v1::HelloRequest;
 use phalanx_state_machine::command::{Command, CommandKind, GroupMode, Tick};
 use phalanx_state_machine::ids::Id128;
 use phalanx_state_machine::machine::{Claim, Machine, NodeProcess};
@@ -23,15 +20,12 @@ use phalanx_state_machine::reply::Reply;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::Status;
 
+use crate::leader_tasks::absent_consumers;
+use crate::leader_tasks::liveness::{Liveness, find_unreachable};
 use crate::routing::node_state::NodeState;
 use crate::routing::router::LocalQueue;
 use crate::status;
 
-/// Timeout for finding out whether a process is dead. A node that has already been silent for longer is not
-/// probed.
-const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
-/// Attempts of one probe. The first may fail on a stale connection to the node's previous process.
-const PROBE_ATTEMPTS: u32 = 2;
 /// Timeout for the broken streams of a dead process to be detached.
 const DETACH_TIMEOUT: Duration = Duration::from_secs(2);
 /// Longest wait for the streams of a silent node to break. Their keepalive times out in half of this, so a
@@ -39,15 +33,6 @@ const DETACH_TIMEOUT: Duration = Duration::from_secs(2);
 const SILENT_STREAM_MAX: Duration = Duration::from_secs(30);
 /// Interval at which a waiting stream checks whether it must continue to wait.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Liveness {
-    Alive,
-    /// The node runs a different process now, or it does not respond and refuses new connections.
-    Dead,
-    /// The node does not respond, but the process may still be running.
-    Silent,
-}
 
 /// A stream's wait for the messages that unreachable consumers hold. The stream's window stays closed
 /// meanwhile.
@@ -58,8 +43,8 @@ pub(super) struct OrderWait {
     unreachable: Vec<NodeProcess>,
 }
 
-/// Returns the leases of dead processes to the queue if `consumer` is a new consumer of a gateway. Await it
-/// before proposing a receive.
+/// Returns the leases of dead processes to the queue if `consumer` is a new consumer of a gateway, and lets
+/// live consumers return first. Await it before proposing a receive.
 pub(super) async fn before_receive(
     state: &NodeState,
     local: &LocalQueue,
@@ -68,10 +53,12 @@ pub(super) async fn before_receive(
     if NodeProcess::of(consumer).is_some() && !is_known(local, consumer) {
         Box::pin(return_leases(state, local, consumer)).await?;
     }
+    absent_consumers::let_return(&local.replica, local.uid, Duration::MAX).await;
     Ok(())
 }
 
-/// Like [`before_receive`], for an attach. If it returns a wait, the stream must begin with a closed window.
+/// Returns the leases of dead processes like [`before_receive`], for an attach. If it returns a wait, the
+/// stream must begin with a closed window.
 pub(super) async fn before_attach(
     state: &NodeState,
     local: &LocalQueue,
@@ -187,41 +174,4 @@ async fn with_unreachable_streams(
     let group = &local.replica.group;
     group.read(|machine| processes.retain(|process| machine.has_claim(local.uid, *process, Claim::Stream)));
     find_unreachable(state, processes).await.into_iter().map(|(process, _)| process).collect()
-}
-
-/// Probes the processes concurrently, and returns those that are dead or silent.
-async fn find_unreachable(state: &NodeState, processes: Vec<NodeProcess>) -> Vec<(NodeProcess, Liveness)> {
-    let mut probes = Vec::new();
-    for process in &processes {
-        probes.push(timeout(PROBE_TIMEOUT, probe(state, *process)));
-    }
-    let results = join_all(probes).await.into_iter().map(|result| result.unwrap_or(Liveness::Silent));
-    processes.into_iter().zip(results).filter(|(_, liveness)| *liveness != Liveness::Alive).collect()
-}
-
-/// Probes one process by comparing its stamp with that of its node's current process. A process whose id does
-/// not identify exactly one node counts as alive.
-async fn probe(state: &NodeState, process: NodeProcess) -> Liveness {
-    let by_stamp = |stamp_ms: u64| if process.has_stamp(stamp_ms) { Liveness::Alive } else { Liveness::Dead };
-    let mut nodes = state.peers.all();
-    nodes.retain(|(node, _)| process.matches_node(*node));
-    let [(node, peer)] = nodes.as_slice() else { return Liveness::Alive };
-    if *node == state.node() {
-        return by_stamp(process_stamp::get());
-    }
-    let is_silent = peer.unanswered_since().is_some_and(|since| {
-        since.elapsed() > PROBE_TIMEOUT && state.groups.may_be_alive(&peer.peer_address, since)
-    });
-    if is_silent {
-        return Liveness::Silent;
-    }
-    for _ in 0..PROBE_ATTEMPTS {
-        if let Some(response) = state.peers.hello(*node, HelloRequest::default()).await {
-            return response.process_stamp_ms.map_or(Liveness::Alive, by_stamp);
-        }
-        if state.groups.is_process_gone(&peer.peer_address).await {
-            return Liveness::Dead;
-        }
-    }
-    Liveness::Silent
 }

@@ -79,6 +79,8 @@ struct ReceiveParams {
     include_ready: bool,
     dead_letter_at_receive: bool,
     renew_on_repeat: bool,
+    /// Whether a remembered request id is that of another call.
+    rejects_used_id: bool,
     expire_deferred: bool,
     /// Whether to lease nothing, and only report whether a message is available.
     is_probe: bool,
@@ -168,6 +170,7 @@ fn check_request(
         let why = format_args!("{} ms, at most {RECEIVE_WINDOW_MAX_MS}", request.remember_ms);
         return Err(status::invalid("remember_ms", why));
     }
+    let rejects_used_id = request.reject_used_id && !request.repeated;
     Ok(ReceiveParams {
         consumer,
         request: id,
@@ -181,7 +184,8 @@ fn check_request(
         keep_parked: request.keep_parked,
         include_ready: request.include_ready,
         dead_letter_at_receive: request.dead_letter_at_receive,
-        renew_on_repeat: request.renew_on_repeat,
+        renew_on_repeat: request.renew_on_repeat && !rejects_used_id,
+        rejects_used_id,
         expire_deferred: request.expire_deferred,
         is_probe: request.probe,
         group_mode: group_mode(state, request.group_mode)?,
@@ -274,6 +278,12 @@ async fn serve(
                 propose(&local, &params, is_last).await?
             }
         };
+        if repeated && params.rejects_used_id {
+            return Err(status::new(
+                status::Reason::AlreadyExists,
+                "another receive has used this request id",
+            ));
+        }
         if is_last && deliveries.is_empty() {
             return Ok(v1::ReceiveResponse::default());
         }

@@ -274,10 +274,14 @@ async fn serve(
     transaction_key: TransactionKey,
     (deadline, allowance): (Instant, &Allowance),
 ) -> Result<v1::TransactResponse, Status> {
-    // This call commits nothing. It only continues to wait for the messages of an earlier commit.
+    // This call commits nothing. It only waits for the messages of earlier commits.
     if let Some(pending) = &request.arriving {
-        let arriving =
-            Box::pin(arrival::wait_again(state, &local.replica, namespace, pending, deadline)).await?;
+        let arriving = if pending.outbox_uid == 0 {
+            Box::pin(arrival::wait_before_send(state, &local, namespace, &request.sends)).await?;
+            None
+        } else {
+            Box::pin(arrival::wait_again(state, &local.replica, namespace, pending, deadline)).await?
+        };
         return Ok(v1::TransactResponse { arriving, ..v1::TransactResponse::default() });
     }
     // The home queue was created again and has forgotten the key, so a retry could commit twice.
@@ -296,6 +300,14 @@ async fn serve(
             return stored_reply_or(state, &local, request, transaction_key, deadline, &rejection).await;
         }
     };
+    if !request.stage
+        && let Err(rejection) = Box::pin(arrival::wait_for_earlier(state, &local.replica, &command)).await
+    {
+        let stored = stored_reply_or(state, &local, request, transaction_key, deadline, &rejection).await?;
+        // The messages that wait may be those of this transaction's first attempt, on another shard.
+        let may_be_elsewhere = request.await_arrival && stored.arriving.is_none();
+        return if may_be_elsewhere { Err(status::outcome_unknown(rejection.message())) } else { Ok(stored) };
+    }
     let awaited = if request.await_arrival { arrival::routes_of(&command) } else { Vec::new() };
     if !awaited.is_empty()
         && let Err(rejection) =

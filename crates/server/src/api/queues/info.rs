@@ -3,13 +3,17 @@
 use std::collections::BTreeMap;
 
 use futures::future::try_join_all;
+use phalanx_levels::Feature;
 use phalanx_proto::parts::SEQUENCES_PER_PART;
 use phalanx_proto::v1;
 use tonic::{Response, Status};
 
 use super::{consumers, peek};
 use crate::api::admin_call::{AdminCall, ExpectedQueue};
+use crate::api::retry::time_left;
 use crate::convert;
+use crate::leader_tasks::absent_consumers;
+use crate::routing::catalog_reader;
 
 pub(super) async fn get(
     call: &AdminCall<'_, v1::GetQueueRequest>,
@@ -35,9 +39,12 @@ pub(super) async fn get(
 
 async fn get_one(call: &AdminCall<'_, v1::GetQueueRequest>) -> Result<Response<v1::QueueInfo>, Status> {
     call.read_queue(&call.request.name, ExpectedQueue::Any, async |replica, entry| {
+        absent_consumers::let_return(&replica, entry.uid, time_left(call.deadline)).await;
         let info = replica.group.read(|machine| machine.queue_info(entry.uid));
         let info = info.ok_or_else(peek::queue_gone)?;
         let mut info = convert::queue_info_to_proto(&entry, info, replica.clock.now_ms(), call.state.node());
+        info.is_ending = catalog_reader::has_feature(call.state, Feature::Redeclarations)
+            && replica.group.read(|machine| machine.is_ending(entry.uid));
         consumers::add_streams(&mut info, &call.state.dispatcher.directory, &replica, entry.uid);
         Ok(info)
     })

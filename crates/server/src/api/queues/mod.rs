@@ -41,6 +41,9 @@ impl Queues for AdminApi {
     ) -> Result<Response<v1::Queue>, Status> {
         let call =
             self.admit(request, &authorize::CREATE_QUEUE, |asked| queue(&asked.namespace, &asked.name))?;
+        if call.request.redeclared_uid != 0 {
+            return call.redeclare().await;
+        }
         convert::new_queue_name("name", &call.request.name)?;
         let settings = convert::settings_from_proto(call.request.settings.clone());
         call.admit_settings(&settings)?;
@@ -100,6 +103,9 @@ impl Queues for AdminApi {
     ) -> Result<Response<v1::DeleteQueueResponse>, Status> {
         let call =
             self.admit(request, &authorize::DELETE_QUEUE, |asked| queue(&asked.namespace, &asked.name))?;
+        if call.request.if_empty || call.request.if_unused {
+            return call.delete_if().await;
+        }
         call.delete(QueueKind::Queue, &call.request.name, call.request.uid).await
     }
 

@@ -86,8 +86,8 @@ async fn change_and_wait(
         let completed = replica
             .group
             .read(|machine| Some(machine.catalog_state()?.complete_policy(put, known_levels(known))));
-        let (settings, cleared) =
-            completed.ok_or_else(|| status::unavailable("the cluster is being founded"))?;
+        let completion = completed.ok_or_else(|| status::unavailable("the cluster is being founded"))?;
+        let (settings, cleared) = completion.map_err(|why| status::invalid("settings", why))?;
         warn_of_cleared(&put.namespace, &put.name, true, &cleared);
         put.settings = settings;
     }

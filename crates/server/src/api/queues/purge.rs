@@ -11,6 +11,7 @@ use tonic::{Response, Status};
 
 use crate::api::admin_call::{AdminCall, ExpectedQueue, all_changed, submit};
 use crate::api::retry::time_left;
+use crate::leader_tasks::absent_consumers;
 use crate::net::forward::CallKind;
 use crate::replica::Replica;
 use crate::routing::catalog_reader::check_option_level;
@@ -48,6 +49,7 @@ async fn purge_one(
         if !keep_in_flight {
             departures::wait_before_purge(&replica, entry.uid, time_left(call.deadline) / 2).await;
         }
+        absent_consumers::let_return(&replica, entry.uid, time_left(call.deadline)).await;
         let purge = Purge { uid: entry.uid, keep_in_flight, before: 0, forget_dedup_ids };
         purge_pages(&replica, purge, call.deadline).await.map(|removed| v1::PurgeQueueResponse { removed })
     })

@@ -23,6 +23,7 @@ use crate::api::queues::peek::queue_gone;
 use crate::replica::{CATALOG, Replica};
 use crate::routing::catalog_reader::check_supported;
 use crate::stats::books::{time_of_day_ms, to_proto};
+use crate::stats::expected_discards::mark_expected;
 use crate::status;
 
 /// The most names in one request.
@@ -102,7 +103,8 @@ pub(super) async fn of_led_shards<Q>(
             }
             let is_sum = books.deleted_ms != 0 && books.name == DELETED_SUM_NAME;
             let is_part = is_sum || (books.is_part && !names.contains(books.name.as_str()));
-            let books = to_proto(books, ranking.wall_ms);
+            let mut books = to_proto(books, ranking.wall_ms);
+            mark_expected(call.state.catalog(), &mut books);
             if is_part { answer.books_of_parts.push(books) } else { ranking.offer(books) }
         };
         for uid in &uids {
@@ -127,8 +129,12 @@ pub(super) async fn of_led_shards<Q>(
 }
 
 async fn get_one(call: &AdminCall<'_, v1::GetBooksRequest>) -> Result<Response<v1::Books>, Status> {
-    call.read_queue(&call.request.name, ExpectedQueue::Any, async |replica, entry| read(&replica, entry.uid))
-        .await
+    call.read_queue(&call.request.name, ExpectedQueue::Any, async |replica, entry| {
+        let mut books = read(&replica, entry.uid)?;
+        mark_expected(call.state.catalog(), &mut books);
+        Ok(books)
+    })
+    .await
 }
 
 fn read(replica: &Replica, uid: QueueUid) -> Result<v1::Books, Status> {

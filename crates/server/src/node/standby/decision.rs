@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use phalanx_levels::Feature;
 use phalanx_proto::raft::v1::{
     ClusterPlan as WirePlan, InventoryRequest, InventoryResponse, PlannedGroup, PlannedNode, PlannedReplica,
     PromotionDecision,
@@ -10,6 +11,7 @@ use phalanx_proto::raft::v1::{
 use phalanx_proto::v1;
 use phalanx_state_machine::catalog::Catalog;
 use phalanx_state_machine::command::{GroupRow, NodeState};
+use phalanx_state_machine::history_gap::HistoryGap;
 use phalanx_state_machine::ids::{CATALOG, NodeId, RaftGroupId};
 use phalanx_state_machine::machine::Machine;
 use phalanx_state_machine::promotion::{self, Inventory, Promotion, ShardLosses};
@@ -28,6 +30,8 @@ use crate::routing::succession::Predecessor;
 pub(super) const READ_DEADLINE: Duration = Duration::from_secs(30);
 /// Maximum number of queue names in a report, per shard and kind of loss.
 const NAMES_MAX: usize = 100;
+/// The lag that is assumed for a group whose lag no standby knows, ms.
+const UNKNOWN_LAG_MS: u64 = 24 * 3_600_000;
 const NO_CATALOG: &str = "this standby has no copy of the catalog yet";
 
 /// The most up-to-date replica of a group.
@@ -91,9 +95,6 @@ fn replication_factor<'a>(shards: impl Iterator<Item = &'a GroupRow>, wanted: us
 /// The reasons against a promotion that `--force` overrides.
 fn objections(state: &StandbyState, statuses: &PeerStatuses) -> Vec<String> {
     let mut objections = Vec::new();
-    if statuses.values().any(|node| node.sees_first_region) {
-        objections.push("the first region serves, and would be stopped for good".to_owned());
-    }
     objections
         .extend(absent_nodes(state, statuses).iter().map(|node| format!("standby {node} does not answer")));
     let most_advanced = most_advanced(statuses);
@@ -215,8 +216,9 @@ pub(super) async fn dry_run_report(
 
 /// Makes the decision. All nodes must have caught up with each other, and their statuses must be fresh.
 pub(super) async fn make(state: &StandbyState, statuses: &PeerStatuses) -> Result<PromotionDecision, String> {
+    let now_ms = state.platform.clock.wall_ms();
     let Comparison { mut changes, losses, next_indexes, mut report } =
-        compare(state, statuses, state.platform.clock.wall_ms()).await?;
+        compare(state, statuses, now_ms).await?;
     let most_advanced = most_advanced(statuses);
     let polled_indexes =
         report.groups.iter().map(|row| most_advanced.get(&row.group).map_or(0, |best| best.next_index));
@@ -229,10 +231,17 @@ pub(super) async fn make(state: &StandbyState, statuses: &PeerStatuses) -> Resul
     for absent in changes.cluster.nodes.iter_mut().filter(|row| !statuses.contains_key(&row.node)) {
         absent.set_state(NodeState::Lost);
     }
+    changes.gap = state.read_catalog(|catalog| gap(catalog, &most_advanced, now_ms)).ok_or(NO_CATALOG)?;
     let mut lineage = RestoredLineage::new(&report.cluster_id, &report.former_cluster_id, 0);
     lineage.sequence_ends.extend(losses.into_values().flat_map(|shard| shard.sequence_ends));
-    // The predecessor goes first, because records are added only while the catalog has room for them.
-    changes.records = vec![predecessor(state).ok_or(NO_CATALOG)?.to_record(changes.cluster.cluster)];
+    report.is_rehearsal = statuses.values().filter_map(|node| node.order).any(|order| order.is_rehearsal);
+    if report.is_rehearsal {
+        // The first region, whatever its version, stops if it finds its id in this report.
+        report.former_cluster_id.clear();
+    } else {
+        // The predecessor goes first, because records are added only while the catalog has room for them.
+        changes.records = vec![predecessor(state).ok_or(NO_CATALOG)?.to_record(changes.cluster.cluster)];
+    }
     changes
         .records
         .extend(state.read_catalog(|catalog| lineage.records(catalog.queues())).ok_or(NO_CATALOG)?);
@@ -242,6 +251,13 @@ pub(super) async fn make(state: &StandbyState, statuses: &PeerStatuses) -> Resul
         changes: changes.encode_to_vec().into(),
         report: report.encode_to_vec().into(),
     })
+}
+
+/// The history that the promotion loses; `None` below the feature level of gaps.
+fn gap(catalog: &Catalog, groups: &BTreeMap<RaftGroupId, MostAdvanced>, now_ms: u64) -> Option<HistoryGap> {
+    let lags = groups.values().map(|best| best.lag_ms.unwrap_or(UNKNOWN_LAG_MS));
+    let gap = HistoryGap::new(catalog.history_gap(), lags.max().unwrap_or(UNKNOWN_LAG_MS), now_ms);
+    Feature::HistoryGaps.is_in(catalog.level()).then_some(gap)
 }
 
 fn predecessor(state: &StandbyState) -> Option<Predecessor> {

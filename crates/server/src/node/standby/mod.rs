@@ -8,9 +8,11 @@
 //! - `follow` polls the first region and the siblings for log entries. `lag` computes the replication lag
 //!   from their responses.
 //! - `order` delays an entry until the entries of other groups that it depends on have been replicated.
+//! - `consent` checks that an operator has accepted each harm of a promotion.
 //! - `promotion` agrees with the siblings on one `decision`, and executes it.
 //! - `services` handles the RPCs of siblings and operators.
 
+mod consent;
 mod decision;
 mod follow;
 mod lag;

@@ -2,7 +2,6 @@
 //! client calls fail with `UNAVAILABLE`, so that clients try their next address.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use phalanx_proto::raft::v1::region_server::{Region, RegionServer};
 use phalanx_proto::raft::v1::{
@@ -15,13 +14,12 @@ use phalanx_proto::v1::standby_server::{Standby, StandbyServer};
 use tonic::service::Routes;
 use tonic::{Request, Response, Status};
 
-use super::lag::SILENCE_MS_MAX;
 use super::state::{StandbyState, lag_ms_of};
-use super::{decision, order};
+use super::{consent, decision, order};
 use crate::auth::authorize::{self, Authorizer, Rule, Target};
 use crate::auth::caller::{Caller, Listener};
 use crate::auth::denial;
-use crate::routing::standbys;
+use crate::routing::{standbys, succession};
 use crate::status::{self, Reason};
 
 struct StandbyApi(Arc<StandbyState>);
@@ -42,7 +40,7 @@ fn reject_other_calls(routes: Routes) -> Routes {
     routes.into_axum_router().fallback(refuse).into()
 }
 
-fn refusal(why: impl Into<String>) -> Status {
+pub(super) fn refusal(why: impl Into<String>) -> Status {
     status::new(Reason::Invalid, why)
 }
 
@@ -101,33 +99,28 @@ impl Standby for StandbyApi {
         let caller = Caller::from_request(Listener::Client, &request)?;
         self.admit(&caller, &authorize::PROMOTE)?;
         let state = &self.0;
-        let v1::PromoteRequest { dry_run, force } = request.into_inner();
+        let request = request.into_inner();
+        let is_rehearsal = || state.record().order.map_or(request.rehearsal, |order| order.is_rehearsal);
+        succession::check_purpose(request, is_rehearsal())?;
         if !state.ordered.is_cancelled() {
-            // A node that has just started needs this long to find out whether the first region is still
-            // serving.
-            let unsure_ms = u64::try_from(state.started_ms + SILENCE_MS_MAX - state.now_ms()).unwrap_or(0);
-            let own = state.describe();
-            if !own.is_open || !(force || own.sees_first_region) {
-                tokio::time::sleep(Duration::from_millis(unsure_ms)).await;
-            }
-            let statuses = state.peer_statuses().await;
-            decision::check_majorities(state, &statuses).map_err(refusal)?;
-            let report = decision::dry_run_report(state, &statuses).await.map_err(status::unavailable)?;
-            if dry_run {
+            let report = consent::check(state, request).await?;
+            if request.dry_run {
                 return Ok(Response::new(report));
             }
-            let objections = report.objections;
-            if !force && !objections.is_empty() && !state.ordered.is_cancelled() {
-                return Err(refusal(format!("not promoted without --force: {}", objections.join("; "))));
-            }
+            // An order may have arrived meanwhile.
+            succession::check_purpose(request, is_rehearsal())?;
             state.platform.access.audit.begin_entry((&caller, &authorize::PROMOTE), &Target::Cluster, Some);
         }
-        if !dry_run {
-            let taken = state.take_order(PromotionOrder { is_forced: force });
-            taken.map_err(|error| status::unavailable(error.to_string()))?;
+        if !request.dry_run {
+            let order = PromotionOrder { is_forced: request.force, is_rehearsal: request.rehearsal };
+            state.take_order(order).map_err(|error| status::unavailable(error.to_string()))?;
         }
         let waits_for = state.waits_for.lock().clone();
-        Ok(Response::new(v1::PromoteResponse { waits_for, ..Default::default() }))
+        Ok(Response::new(v1::PromoteResponse {
+            waits_for,
+            is_rehearsal: is_rehearsal(),
+            ..Default::default()
+        }))
     }
 }
 

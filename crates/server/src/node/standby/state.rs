@@ -134,7 +134,12 @@ impl StandbyState {
 
     /// Stores a promotion order, and permanently stops following the first region.
     pub(super) fn take_order(&self, order: PromotionOrder) -> Result<(), IdentityError> {
-        self.change_record(|record| record.order.get_or_insert(order).is_forced |= order.is_forced)?;
+        self.change_record(|record| {
+            let stored = record.order.get_or_insert(order);
+            stored.is_forced |= order.is_forced;
+            // If two operators give different orders at once, the one that stops nothing wins.
+            stored.is_rehearsal |= order.is_rehearsal;
+        })?;
         self.ordered.cancel();
         Ok(())
     }
@@ -212,6 +217,7 @@ impl StandbyState {
             promoted_cluster_id: plan.map(|plan| plan.cluster_id.clone()).unwrap_or_default(),
             is_member: false,
             has_shard_ahead: order::is_any_shard_ahead(self),
+            can_rehearse: true,
         }
     }
 

@@ -41,6 +41,7 @@ impl AdmissionClass {
                 CommandKind::Tick(_)
                 | CommandKind::TermStart(_)
                 | CommandKind::DropQueue(_)
+                | CommandKind::EndIf(_)
                 | CommandKind::Purge(_)
                 | CommandKind::TrimTopic(_)
                 | CommandKind::Forget(_)

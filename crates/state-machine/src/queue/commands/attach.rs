@@ -9,7 +9,7 @@ use phalanx_levels::Feature;
 
 use super::grace::grace_end;
 use crate::books::EndReason;
-use crate::command::{Attach, Detach, SetWindow, TokenRange};
+use crate::command::{Attach, Detach, DetachWait, SetWindow, TokenRange};
 use crate::ids::{Id128, TimestampMs, Token};
 use crate::limits::{
     CONSUMERS_PER_QUEUE_MAX, IN_FLIGHT_TOKENS_MAX, RECEIVERS_PER_QUEUE_MAX, RESUME_MAX_MS, SETTLE_RANGES_MAX,
@@ -53,6 +53,8 @@ impl Queue {
         if options.retired {
             self.leave_groups(number);
             self.expire_if_abandoned(context.now_ms);
+        } else {
+            self.idle_expiry.note_consumer();
         }
         self.set_modes(number, attach.group_mode(), attach.returns_last, context.level);
         if group_window_before != Some(options.group_window) {
@@ -65,6 +67,10 @@ impl Queue {
         // Resend before assigning new messages, so that the stream gets its tokens in order.
         self.resend_deliveries(context, number, attach, &held, seen_through);
         self.assign(context);
+        // A client with credit attaches again without any, and names it after its outstanding settles.
+        if options.retired || attach.credit.is_none_or(|credit| credit.messages > 0) {
+            self.catch_up(context, number);
+        }
         Reply::Attached { lost }
     }
 
@@ -171,6 +177,9 @@ impl Queue {
     pub(crate) fn detach(&mut self, context: &mut ApplyContext<'_>, detach: &Detach) -> Reply {
         if detach.process_gone {
             self.return_leases_of_process(context, detach.consumer);
+        }
+        if detach.process_gone || detach.wait() == DetachWait::EndForProcess {
+            self.end_waits_of_process(context, detach.consumer);
             return Reply::Done;
         }
         let Some(number) = self.consumers.number_of(detach.consumer) else { return Reply::Done };
@@ -194,7 +203,14 @@ impl Queue {
         } else {
             self.consumers.set_phase(number, self.detached_phase(number, context.now_ms));
         }
+        let is_awaited = !detach.clean && detach.wait() == DetachWait::Begin;
+        if is_attached && is_awaited {
+            self.await_consumer(number, context.now_ms);
+        }
         self.assign(context);
+        if is_attached && !is_awaited {
+            self.end_waits(context, &[number]);
+        }
         Reply::Done
     }
 
@@ -240,6 +256,7 @@ impl Queue {
         for (number, until_ms) in extended {
             self.consumers.set_phase(number, ConsumerPhase::Detached(until_ms));
         }
+        self.restart_waits(now_ms);
         self.record_use(now_ms);
         self.refresh_consumers();
     }
@@ -254,6 +271,7 @@ impl Queue {
         let numbers: Vec<u64> = self.consumers.iter().map(|(number, _)| number).collect();
         for number in numbers {
             self.consumers.set_phase(number, ConsumerPhase::Detached(context.now_ms));
+            self.consumers.set_wait(number, None);
         }
         self.refresh_consumers();
     }
@@ -278,6 +296,9 @@ impl Queue {
             self.retire(number, context.now_ms);
         }
         self.assign(context);
+        if window.retire {
+            self.end_waits(context, &[number]);
+        }
         Reply::Done
     }
 

@@ -36,6 +36,7 @@ impl Queue {
             }
             self.refresh_consumers();
         }
+        self.catch_up(context, number);
         Reply::Done
     }
 }

@@ -19,8 +19,7 @@ impl Queue {
                 uid: self.uid(),
                 consumer: one.id,
                 incarnation: one.incarnation,
-                clean: false,
-                process_gone: false,
+                ..Detach::default()
             };
             Some((grace_end(one)?, renewal))
         })

@@ -12,8 +12,8 @@ use phalanx_levels::Feature;
 
 use crate::books::EndReason;
 use crate::command::{LateAck, SettleAction, SettleItem};
+use crate::history_gap::TOKENS_PER_EPOCH;
 use crate::limits::LEASE_MAX_MS;
-use crate::promotion::TOKENS_PER_EPOCH;
 use crate::queue::store::messages::{Slot, SlotState};
 use crate::queue::{ApplyContext, Queue};
 use crate::reply::{ReturnReason, SettleOutcome, SettleResult};
@@ -36,8 +36,7 @@ impl Queue {
         // The sequence alone does not identify the message: an earlier queue of this name had the same
         // sequences. Its tokens were different, so the token is checked below.
         let leases = self.messages.leases();
-        // After the promotion of a standby, sequences of the original region are reused too. Its tokens are
-        // from an earlier epoch.
+        // Nor does a settle from before a restore or a promotion count. Its token is from an earlier epoch.
         if Feature::Standby.is_in(context.level)
             && token / TOKENS_PER_EPOCH < leases.next_token() / TOKENS_PER_EPOCH
         {

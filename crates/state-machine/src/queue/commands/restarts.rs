@@ -13,7 +13,7 @@ use std::ops::Range;
 
 use phalanx_levels::Feature;
 
-use crate::command::{Detach, GroupMode};
+use crate::command::{Detach, DetachWait, GroupMode};
 use crate::ids::{Id128, NodeId, QueueUid};
 use crate::limits::WINDOW_MESSAGES_MAX;
 use crate::queue::{ApplyContext, Queue};
@@ -40,7 +40,7 @@ pub enum Claim {
 }
 
 /// One process of a node: the part that the ids of all its consumers have in common.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct NodeProcess(u128);
 
 impl NodeProcess {
@@ -67,6 +67,17 @@ impl NodeProcess {
     #[must_use]
     pub fn detach(self, uid: QueueUid) -> Detach {
         Detach { uid, consumer: self.ids().start, process_gone: true, ..Detach::default() }
+    }
+
+    /// The command that tells a queue to stop waiting for the consumers of the process.
+    #[must_use]
+    pub fn end_waits(self, uid: QueueUid) -> Detach {
+        Detach {
+            uid,
+            consumer: self.ids().start,
+            wait: DetachWait::EndForProcess.into(),
+            ..Detach::default()
+        }
     }
 
     /// The range of all consumer ids of this process.

@@ -380,6 +380,7 @@ impl Queue {
         // The sequence after the last message with a priority. Subscriptions must pull that far to find the
         // highest one.
         let mut ranked_end = 0;
+        let mut has_times = false;
         let mut duplicates = plan.duplicates.iter().copied().peekable();
         // Tenants and tombstones are read from each payload, so with either of them every message is a run of
         // its own.
@@ -387,8 +388,7 @@ impl Queue {
         let mut next_position = 0;
         let runs = send.messages.chunk_by(|a, b| has_runs && is_plain(a) && is_plain(b));
         for run in runs.chain(plan.routes.copies.messages.chunks(1)) {
-            let message = &run[0];
-            let position = next_position;
+            let (message, position) = (&run[0], next_position);
             next_position += run.len() as u32;
             if let Some((_, original)) = duplicates.next_if(|(at, _)| *at == position) {
                 self.remember_duplicate(message, original, now);
@@ -420,6 +420,7 @@ impl Queue {
                 may_be_overtaken: until.is_some() && self.may_be_overtaken(is_scheduled || is_asking),
                 tenant: if is_fair { Some(self.tenant_of(&message.payload, priority)) } else { None },
             };
+            has_times |= until.is_some() || new.expires_ms.is_some();
             let contents = run.iter().map(|message| MessageContent::Payload(message.payload.clone()));
             self.messages.append(&mut self.consumers, sequence, &new, contents);
             if is_scheduled {
@@ -433,12 +434,14 @@ impl Queue {
         // This queue is only the outbox of a transaction. The leader transfers the messages to the other
         // shard.
         if send.outbox_target != 0 {
-            let target = send.outbox_target;
-            let reason = LeaveReason::Sent;
-            let left_ms = now.ms;
+            let transfer =
+                PendingTransfer { target: send.outbox_target, reason: LeaveReason::Sent, left_ms: now.ms };
             for sequence in first..self.messages.next_sequence() {
-                self.move_to_outbox(sequence, PendingTransfer { target, reason, left_ms }, now.level);
+                self.move_to_outbox(sequence, transfer, now.level);
             }
+        }
+        if has_times {
+            self.note_timed(first, now.level);
         }
         self.totals.sent += plan.count;
         let matched = plan.routes.delivery_count();

@@ -38,6 +38,9 @@ impl Queue {
         let reply = self.settle_without_assigning(context, settle);
         if matches!(reply, Reply::Settled { .. }) {
             self.assign(context);
+            if self.consumers.has_waits() {
+                self.catch_up_after_settle(context, settle.consumer);
+            }
         }
         reply
     }

@@ -27,6 +27,7 @@ impl Queue {
     pub(crate) fn assign(&mut self, context: &mut ApplyContext<'_>) {
         self.assign_seen(context, 0);
         if self.has_waiting() {
+            self.pull_ahead(context);
             self.pull_for_timer(context);
         }
     }
@@ -92,6 +93,9 @@ impl Queue {
     fn distribute_run(&mut self, context: &mut ApplyContext<'_>, offered: Run, first: u64) {
         let run = if offered.is_single() {
             offered
+        } else if self.consumers.has_waits() {
+            // A rotation would go on to consumers that an absent one outranks.
+            offered.take(1)
         } else {
             offered.take(self.consumers.free_slots(offered.len()))
         };

@@ -4,6 +4,7 @@ pub mod assign;
 pub mod exclusive;
 pub mod group_modes;
 pub mod ordered_acks;
+pub mod presence;
 pub mod priority_burst;
 pub mod receipts;
 pub mod returns;

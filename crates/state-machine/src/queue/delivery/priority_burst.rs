@@ -41,9 +41,18 @@ impl Queue {
     fn burst_override(&self, highest: Rank) -> Option<Rank> {
         let heads = (self.messages.lowest_priority()..=highest.priority())
             .filter_map(|priority| self.messages.first_unreserved_of(priority));
-        let is_new = |rank: &Rank| self.messages.get(rank.sequence()).is_none_or(|slot| slot.attempts == 0);
+        let is_new = |rank: &Rank| !self.has_had_turn(rank.sequence());
         let oldest = heads.min_by_key(|rank| (is_new(rank), rank.sequence()))?;
         (!is_new(&oldest) || self.priority_turn >= self.settings().priority_burst).then_some(oldest)
+    }
+
+    /// Whether a consumer has seen a waiting message. A release is no attempt, but one that changes headers
+    /// comes from a consumer that has. Replicas below feature level 11 ignore that, and have no declared
+    /// queues.
+    fn has_had_turn(&self, sequence: Sequence) -> bool {
+        self.messages.get(sequence).is_some_and(|slot| slot.attempts > 0)
+            || (self.definition.declared_traits().is_some()
+                && self.messages.header_changes(sequence).is_some())
     }
 
     /// Advances the burst counter by `count` messages that were delivered for the first time, or evicted

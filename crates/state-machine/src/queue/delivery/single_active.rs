@@ -2,7 +2,8 @@
 //!
 //! The active consumer is the attached one with the highest priority. On a tie, the one that attached first
 //! wins. Another consumer takes over only when no message is leased: the previous one has settled its
-//! messages, has detached, or did not reconnect within `resume_ms`.
+//! messages, has detached, or did not reconnect within `resume_ms`. A consumer whose stream the cluster has
+//! ended keeps its place while the queue waits for it: see `presence`.
 //!
 //! Consumers without a stream are served only while none is attached. With `shared_receives` they are always
 //! served, and their leases do not delay a takeover. Neither do the leases of a retired stream.
@@ -37,6 +38,7 @@ impl Queue {
         }
         let fresh = self.detached_phase(number, context.now_ms);
         let is_back_soon = |consumer: &&Consumer| match (consumer.phase, fresh) {
+            _ if self.consumers.wait_of(number).is_some() => true,
             (ConsumerPhase::Detached(until_ms), ConsumerPhase::Detached(fresh_ms)) => {
                 // Both grace periods have the same length, so their ends differ by the time since the stream
                 // broke.
@@ -62,7 +64,7 @@ impl Queue {
         let held_by_itself = consumer.map_or(0, |known| u64::from(known.in_flight - known.retired_leases()));
         let held_by_others = self.messages.leases().len() - self.consumers.retired_leases() - held_by_itself;
         let is_alone = held_by_others == 0 || (is_shared && held_by_others == self.consumers.unary_leases());
-        is_alone && self.consumers.best_attached().is_none_or(|best| Some(best) == number)
+        is_alone && self.consumers.best_present().is_none_or(|best| Some(best) == number)
     }
 
     /// The form of `assign` for a `single_active` queue: fills the window of the active consumer.

@@ -1,7 +1,7 @@
 //! Collects the statistics of a queue and its consumers.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::ids::{Id128, Sequence, TimestampMs, Token};
 use crate::limits::{CONSUMERS_PER_QUEUE_MAX, PEEK_STEPS_MAX};
@@ -46,13 +46,16 @@ impl Queue {
 
     pub(crate) fn info(&self, topic: Option<&Self>) -> QueueInfo {
         let numbers = self.numbers(topic);
-        let best = self.consumers.best_attached();
+        // The leader stops waiting for a process that is gone, so an awaited consumer of a process is there.
+        let awaited: BTreeSet<u64> = self.awaited_of_processes().map(|(number, _)| number).collect();
+        let best = self.consumers.best_present().filter(|best| awaited.contains(best));
+        let best = best.or_else(|| self.consumers.best_attached());
         // Streams attach only while there are fewer consumers than this, so all of them are listed.
         let listed = self.consumers.iter().take(CONSUMERS_PER_QUEUE_MAX);
         let consumers = listed.map(|(number, consumer)| ConsumerInfo {
             consumer: consumer.id,
             name: consumer.name.clone(),
-            is_attached: consumer.is_consuming(),
+            is_attached: consumer.is_consuming() || awaited.contains(&number),
             in_flight: consumer.in_flight,
             window_messages: consumer.window_messages,
             priority: consumer.priority,
@@ -72,7 +75,9 @@ impl Queue {
             offered: self.offered(topic),
             subscription_count: 0, // the machine counts them: this one does not know which are bindings
             kept_from: self.kept_from(),
-            unseen_count: self.replaying().map_or(0, |(_, replaying)| replaying.end - replaying.at),
+            unseen_count: self
+                .replaying()
+                .map_or(0, |(_, range)| topic.unwrap_or(self).published_count(range.at..range.end)),
             marks: self.marks(),
             next_sequence: self.messages.next_sequence(),
             next_token: self.messages.leases().next_token(),

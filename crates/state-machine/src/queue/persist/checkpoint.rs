@@ -81,6 +81,7 @@ impl Queue {
             kind: self.kind() as i32,
             used_ms: self.idle_expiry.used_ms(),
             expired: self.has_expired(),
+            is_redeclared: self.idle_expiry.is_redeclared(),
             expired_total: self.totals.expired,
             draining_since_ms: self.draining_since_ms().unwrap_or(0),
             inboxes: self.inboxes.to_rows(),

@@ -98,7 +98,8 @@ impl Queue {
             settings.expires_ms,
             u64::from(settings.exclusive)
                 | u64::from(self.has_expired()) << 1
-                | u64::from(settings.auto_delete) << 2,
+                | u64::from(settings.auto_delete) << 2
+                | u64::from(self.idle_expiry.is_redeclared()) << 3,
             self.idle_expiry.used_ms(),
         ];
         let backoff = settings.backoff.unwrap_or_default();

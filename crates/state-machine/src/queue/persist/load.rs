@@ -53,6 +53,7 @@ fn put_of_row(row_uid: QueueUid, row: &QueueRow) -> Result<PutQueue, LoadError> 
         source: row.source.clone(),
         start: None,
         declared_traits: row.declared_traits,
+        gap_ms: 0,
     };
     ensure(QueueKind::try_from(row.kind).is_ok(), "a queue of an unknown kind")?;
     ensure(source_fits(put.kind(), put.source.as_ref()), "a source that does not fit")?;

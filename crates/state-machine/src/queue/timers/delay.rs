@@ -59,6 +59,11 @@ impl Queue {
                 let offered_ms = now.wall.reached_ms(due_ms);
                 (None, offered_ms, expires_ms.map(|expires_ms| shift_expiry(expires_ms, due_ms, offered_ms)))
             }
+            // The topic has counted the time to live from the publish, but it starts when the delay ends.
+            _ if own.is_none() && Feature::BacklogStates.is_in(now.level) => {
+                let expires_ms = expires_ms.map(|time_ms| time_ms.saturating_add(self.settings().delay_ms));
+                (Some(until).filter(|until| !until.is_over(now)), until.ms(), expires_ms)
+            }
             _ => (Some(until).filter(|until| !until.is_over(now)), until.ms(), expires_ms),
         }
     }

@@ -36,6 +36,7 @@ impl Queue {
         self.consumers.end_trials(context.now_ms, budget);
         self.consumers.expire_results(context.now_ms, budget);
         *budget = self.revise(context.now_ms, *budget);
+        *budget = budget.saturating_sub(self.end_due_waits(context));
         while *budget > 0 {
             let Some(due) = self.first_due(context.now()) else {
                 if !self.pull_for_expiry(context) {
@@ -100,7 +101,7 @@ impl Queue {
         });
         let consumer =
             self.consumers.first_due().map(|(due, number)| (due, 2, 0, DueTimer::Consumer(number)));
-        let expiry = self.first_expiry().map(|(due, sequence)| (due, 3, 0, DueTimer::Expiry(sequence)));
+        let expiry = self.next_expiry().map(|(due, sequence)| (due, 3, 0, DueTimer::Expiry(sequence)));
         // It comes before its leases, which have the same deadline.
         let hold =
             self.consumers.first_hold_deadline().map(|(due, number)| (due, -1, 0, DueTimer::Hold(number)));

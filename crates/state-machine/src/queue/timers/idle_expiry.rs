@@ -6,11 +6,17 @@
 //!
 //! With `expires_counts_sends`, sends count as use too, and so do delayed messages and the subscriptions of a
 //! topic. With `targets_by_name`, a queue that forwards is always in use.
+//!
+//! An `auto_delete` queue whose last consumer has died ends only after that consumer's grace period. Whoever
+//! declares it meanwhile would have got a new queue, so it then stays until it has had another consumer.
 
 use phalanx_levels::Feature;
 
+use crate::command::EndIf;
 use crate::ids::TimestampMs;
-use crate::queue::Queue;
+use crate::queue::store::consumers::ConsumerPhase;
+use crate::queue::{ApplyContext, Queue};
+use crate::reply::{Rejection, Reply};
 use crate::rows::QueueRow;
 use crate::wall_clock::ApplyTime;
 
@@ -27,14 +33,16 @@ pub(in crate::queue) struct IdleExpiry {
     used_ms: TimestampMs,
     /// It accepts and delivers nothing any more, and is to be deleted.
     has_expired: bool,
+    /// It was declared while its last consumers were away, and none has attached since.
+    is_redeclared: bool,
     /// The wall-clock time of its deletion, from which it is draining; 0 if it is not. Implies `has_expired`.
     draining_since_ms: TimestampMs,
 }
 
 impl IdleExpiry {
     pub(in crate::queue) fn of_row(row: &QueueRow) -> Self {
-        let QueueRow { used_ms, expired, draining_since_ms, .. } = *row;
-        Self { used_ms, has_expired: expired || draining_since_ms != 0, draining_since_ms }
+        let QueueRow { used_ms, expired, draining_since_ms, is_redeclared, .. } = *row;
+        Self { used_ms, has_expired: expired || draining_since_ms != 0, is_redeclared, draining_since_ms }
     }
 
     pub(in crate::queue) fn begin_draining(&mut self, wall_ms: TimestampMs) {
@@ -44,6 +52,15 @@ impl IdleExpiry {
 
     pub(in crate::queue) fn draining_since_ms(self) -> Option<TimestampMs> {
         Some(self.draining_since_ms).filter(|since_ms| *since_ms != 0)
+    }
+
+    pub(in crate::queue) fn is_redeclared(self) -> bool {
+        self.is_redeclared
+    }
+
+    /// Records that the queue has a consumer, with which it may end.
+    pub(in crate::queue) fn note_consumer(&mut self) {
+        self.is_redeclared = false;
     }
 
     pub(in crate::queue) fn used_ms(self) -> TimestampMs {
@@ -104,6 +121,7 @@ impl Queue {
             || self.messages.outbox().len() > 0
             || (self.settings().targets_by_name && !self.settings().forward_to.is_empty())
             || self.has_attached()
+            || self.consumers.has_waits()
             || self.consumers.has_holds();
         let is_used = is_used || self.settings().expires_counts_sends && self.is_used_by_senders();
         (!is_used).then(|| self.idle_expiry.used_ms.saturating_add(self.settings().expires_ms))
@@ -130,9 +148,39 @@ impl Queue {
 
     /// Expires an `auto_delete` queue if the consumer whose stream has just ended permanently was its last.
     pub(in crate::queue) fn expire_if_abandoned(&mut self, now_ms: TimestampMs) {
-        if self.settings().auto_delete && !self.consumers.iter().any(|(_, one)| one.is_present(now_ms)) {
+        if self.settings().auto_delete && !self.idle_expiry.is_redeclared && !self.has_present(now_ms) {
             self.idle_expiry.has_expired = true;
         }
+    }
+
+    /// Whether it will expire as abandoned, unless one of its last consumers reconnects.
+    pub(crate) fn is_ending(&self) -> bool {
+        let counted = || self.consumers.iter().map(|(_, one)| one).filter(|one| !one.options.retired);
+        self.settings().auto_delete
+            && !self.idle_expiry.is_redeclared
+            && !counted().any(|one| one.attached())
+            && counted().any(|one| matches!(one.phase, ConsumerPhase::Detached(_)))
+    }
+
+    /// Applies a `Redeclare`.
+    pub(crate) fn redeclare(&mut self) -> Reply {
+        self.idle_expiry.is_redeclared |= self.is_ending();
+        Reply::Done
+    }
+
+    /// Applies an `EndIf`. No send or attach can succeed between this check and the deletion.
+    pub(crate) fn end_if(&mut self, context: &ApplyContext<'_>, end: EndIf) -> Reply {
+        let numbers = self.numbers(None);
+        let has_messages = numbers.ready_count + numbers.parked_count + numbers.leaving_count > 0;
+        if (end.is_empty && has_messages) || (end.is_unused && self.has_present(context.now_ms)) {
+            return Reply::Rejected(Rejection::VersionMismatch { actual: self.version() });
+        }
+        self.idle_expiry.has_expired = true;
+        Reply::Done
+    }
+
+    fn has_present(&self, now_ms: TimestampMs) -> bool {
+        self.consumers.iter().any(|(_, one)| one.is_present(now_ms))
     }
 
     /// Whether it accepts and delivers nothing any more.

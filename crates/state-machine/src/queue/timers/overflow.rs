@@ -101,8 +101,13 @@ impl Queue {
         Ok(())
     }
 
-    /// Whether messages must be evicted.
+    /// Whether messages must be evicted. They need not while the queue waits for a consumer.
     pub(in crate::queue) fn is_overfull(&self) -> bool {
+        self.exceeds_size() && !self.consumers.has_waits()
+    }
+
+    /// Whether messages that can be evicted are beyond `length_max` or `bytes_max`.
+    pub(in crate::queue) fn exceeds_size(&self) -> bool {
         if !self.evicts_when_full() {
             return false;
         }

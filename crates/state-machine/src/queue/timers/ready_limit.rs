@@ -47,7 +47,9 @@ impl Queue {
         let Some(bytes_max) = self.settings().ready_bytes_limit().filter(|_| !self.evicts_oldest()) else {
             return Ok(u64::MAX);
         };
-        let ready = self.messages.ready_bytes();
+        let is_all_taken =
+            self.consumers.has_waits() && (1..=self.room_of_absent()).contains(&self.ready_len());
+        let ready = if is_all_taken { 0 } else { self.messages.ready_bytes() };
         match bytes_max.checked_sub(ready) {
             Some(room) if room >= wanted => Ok(room),
             _ => Err(Rejection::QueueFull(format!("{ready} of {bytes_max} ready bytes"))),
@@ -62,7 +64,7 @@ impl Queue {
         let Some(ready_max) = self.settings().ready_limit().filter(|_| !self.evicts_oldest()) else {
             return Ok(u64::MAX);
         };
-        let ready = self.ready_len();
+        let ready = self.ready_len().saturating_sub(self.room_of_absent());
         match ready_max.saturating_sub(ready) {
             room if room >= wanted => Ok(room),
             _ => Err(Rejection::QueueFull(format!("{ready} of {ready_max} ready messages"))),
@@ -72,7 +74,7 @@ impl Queue {
     /// Whether a ready message must be evicted.
     #[inline]
     pub(in crate::queue) fn has_ready_surplus(&self) -> bool {
-        self.exceeds_ready_max() && (self.messages.has_unreserved() || self.oldest_ready(0).is_some())
+        self.must_evict_ready() && (self.messages.has_unreserved() || self.oldest_ready(0).is_some())
     }
 
     /// Delivers what consumers have room for, and evicts what is beyond the limit then. The command has
@@ -81,7 +83,7 @@ impl Queue {
     pub(in crate::queue) fn assign_and_evict(&mut self, context: &mut ApplyContext<'_>, new_count: u64) {
         self.assign(context);
         // Expired messages must not push others out. The next sweep removes them.
-        if self.exceeds_ready_max() && !self.has_expired_messages(context.now_ms) {
+        if self.must_evict_ready() && !self.has_expired_messages(context.now_ms) {
             self.evict_ready_surplus(context, new_count);
         }
     }
@@ -146,7 +148,12 @@ impl Queue {
     }
 
     #[inline]
-    fn exceeds_ready_max(&self) -> bool {
+    fn must_evict_ready(&self) -> bool {
+        self.exceeds_ready_max() && !self.consumers.has_waits()
+    }
+
+    #[inline]
+    pub(in crate::queue) fn exceeds_ready_max(&self) -> bool {
         self.has_ready_limit() && self.evicts_oldest() && self.ready_surplus() != (0, 0)
     }
 

@@ -3,7 +3,7 @@
 //! The sweep removes as many expired messages as one entry may. While more remain, nothing is delivered at
 //! all, because the next message may be one of them. A leased message does not expire, but its expiry applies
 //! again when it is returned. A topic's messages expire in each subscription separately: see
-//! `topic::backlog_ttl`.
+//! `topic::backlog_ttl`. Expiry stands still while the queue waits for a consumer: see `delivery::presence`.
 
 use crate::command::DeliveryOptions;
 use crate::ids::{Sequence, TimestampMs};
@@ -72,6 +72,18 @@ impl Queue {
         self.earlier_of_fixed_and_open(self.messages.first_expiry()?)
     }
 
+    /// Like [`Self::first_expiry`], unless a wait for a consumer puts that expiry off.
+    #[inline]
+    pub(in crate::queue) fn next_expiry(&self) -> Option<(TimestampMs, Sequence)> {
+        self.first_expiry().filter(|(expires_ms, _)| !self.puts_off(*expires_ms))
+    }
+
+    /// Whether an expiry at this time has to wait for a consumer.
+    #[inline]
+    pub(in crate::queue) fn puts_off(&self, expires_ms: TimestampMs) -> bool {
+        self.consumers.waits_since_ms().is_some_and(|since_ms| since_ms < expires_ms)
+    }
+
     fn earlier_of_fixed_and_open(&self, first: (TimestampMs, Sequence)) -> Option<(TimestampMs, Sequence)> {
         let first_open =
             (first.0 < OPEN_FROM_MS).then(|| self.messages.first_expiry_from(OPEN_FROM_MS)).flatten();
@@ -88,7 +100,7 @@ impl Queue {
     }
 
     pub(in crate::queue) fn has_expired_messages(&self, now_ms: TimestampMs) -> bool {
-        self.first_expiry().is_some_and(|(expires_ms, _)| expires_ms <= now_ms)
+        self.next_expiry().is_some_and(|(expires_ms, _)| expires_ms <= now_ms)
     }
 
     /// Expires a message that is not leased.

@@ -122,23 +122,31 @@ impl Queue {
     /// Pulls until a timer will lead to the expiry of the backlog. Otherwise a subscription that nobody reads
     /// would fill its topic with expired messages.
     pub(in crate::queue) fn pull_for_timer(&mut self, context: &mut ApplyContext<'_>) {
-        let mut budget = PULLS_PER_COMMAND_MAX;
-        while self.needs_timer(context) && self.pull(context, &mut budget) {}
-        if budget < PULLS_PER_COMMAND_MAX {
-            self.assign_seen(context, 0);
-            if self.needs_timer(context) {
-                // Without a budget, this has the next entry continue.
-                self.pull(context, &mut 0);
-            }
+        let needs_timer = |queue: &Self, topic: &Self| {
+            queue.messages.leases().len() == 0
+                && queue.first_expiry().is_none()
+                && queue
+                    .next_waiting(topic)
+                    .is_some_and(|next| queue.expiry_in_backlog(topic, next).is_some())
+        };
+        if Feature::Ends.is_in(context.level) {
+            self.pull_while(context, PULLS_PER_COMMAND_MAX, needs_timer);
         }
     }
 
-    fn needs_timer(&self, context: &ApplyContext<'_>) -> bool {
-        let next_expiry = |topic: &Self| self.expiry_in_backlog(topic, self.next_waiting(topic)?);
-        Feature::Ends.is_in(context.level)
-            && self.messages.leases().len() == 0
-            && !self.needs_pull()
-            && self.first_expiry().is_none()
-            && context.topic.as_deref().and_then(next_expiry).is_some()
+    /// The end of the last range of the backlog that lives longer than the messages behind it; 0 = none.
+    pub(super) fn longer_ttl_end(&self) -> Sequence {
+        let Some(subscription) = self.subscription() else { return 0 };
+        let current_ms = self.settings().ttl_ms;
+        let span_ms = |ttl_ms| match if ttl_ms == OPEN_TTL_MS { current_ms } else { ttl_ms } {
+            0 => u64::MAX,
+            ttl_ms => ttl_ms,
+        };
+        let mut later_ms = span_ms(current_ms);
+        let is_longer = |row: &&EarlierTtlRow| {
+            let own_ms = span_ms(row.ttl_ms);
+            own_ms > std::mem::replace(&mut later_ms, own_ms)
+        };
+        subscription.ttl.earlier.iter().rev().find(is_longer).map_or(0, |row| row.end)
     }
 }

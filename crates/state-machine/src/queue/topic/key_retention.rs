@@ -124,7 +124,10 @@ impl Queue {
 
     /// Holds the lone tombstones among messages that have just left the retained tail.
     fn hold_tombstones(&mut self, left: Range<Sequence>) {
-        for sequence in left.start.max(self.log_row().keys_from)..left.end {
+        let mut next = self.past_gap(left.start.max(self.log_row().keys_from));
+        while next < left.end {
+            let sequence = next;
+            next = self.past_gap(sequence + 1);
             let Some(slot) = self.messages.get(sequence).filter(|slot| slot.is_tombstone()) else { continue };
             if !self.is_hidden(sequence)
                 && self.is_alone(slot.group)

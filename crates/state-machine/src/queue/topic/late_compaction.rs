@@ -57,7 +57,7 @@ impl Queue {
         let first = self.kept_from().max(self.log_row().retain_from);
         let end = self.messages.next_sequence();
         let first_offset = self.log_bounds().first_offset;
-        let head = HeadSize { count: end - first, bytes: self.bytes_from(first) };
+        let head = HeadSize { count: self.published_count(first..end), bytes: self.bytes_from(first) };
         let Some(topic) = self.topic_mut() else { return };
         topic.compact.insert(LatestByKey::default()).head = head;
         topic.retained = RetainedTail::starting_at(end);
@@ -97,6 +97,6 @@ impl Queue {
         let head = topic.uncompacted_head();
         let size = self.measure_head();
         ensure(size == topic.head_size(), "the uncompacted head is miscounted")?;
-        ensure(size.count == head.end.saturating_sub(head.start), "the uncompacted head has a gap")
+        ensure(size.count == self.published_count(head), "the uncompacted head has a gap")
     }
 }

@@ -105,14 +105,16 @@ impl LogView<'_> {
         first_open.map_or(end_offset, |(_, open)| open.first_offset.max(first_offset))
     }
 
-    /// The offset from which the log has only markers and aborted messages, if it ends with such. Takes at
-    /// most [`PEEK_STEPS_MAX`] steps.
+    /// The offset from which the log has only markers, aborted messages and skipped offsets, if it ends with
+    /// such. Takes at most [`PEEK_STEPS_MAX`] steps.
     #[must_use]
     pub fn hidden_from(self) -> Option<Offset> {
         let messages = &self.topic.messages;
         let last = messages.iter_down_from(messages.next_sequence()).take(PEEK_STEPS_MAX);
-        let (sequence, _) = last.take_while(|(sequence, _)| self.topic.is_void(*sequence)).last()?;
-        Some(messages.span_of(sequence).offset(sequence))
+        let void = last.take_while(|(sequence, _)| self.topic.is_void(*sequence)).last();
+        let end_offset = self.bounds().end_offset;
+        let offset = void.map_or(end_offset, |(sequence, _)| messages.span_of(sequence).offset(sequence));
+        Some(self.topic.before_gap(offset)).filter(|offset| *offset < end_offset)
     }
 
     /// Whether the last batch has announced a next part.

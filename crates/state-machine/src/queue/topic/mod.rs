@@ -22,12 +22,14 @@ mod books;
 pub mod compact;
 pub mod copies;
 mod failed_filters;
+mod gaps;
 mod hold_counts;
 mod key_retention;
 mod late_compaction;
 pub mod latest_only;
 pub mod log_view;
 mod matches;
+mod pull_ahead;
 mod record_log;
 mod record_producers;
 mod rejoin;
@@ -54,6 +56,7 @@ use crate::wall_clock::ApplyTime;
 use attributes::Attributes;
 use compact::LatestByKey;
 use copies::{Copies, PlannedCopies};
+use gaps::Gaps;
 use hold_counts::HoldCounts;
 use record_log::RecordLog;
 use retain::RetainedTail;
@@ -76,8 +79,9 @@ pub(crate) struct Topic {
     /// Messages below this sequence were checked by a trim: each is kept only as long as a subscription needs
     /// it.
     trimmed_to: Sequence,
-    /// The sequence from which the log has no gaps. It never decreases.
+    /// The sequence from which the log lacks no published message. It never decreases.
     kept_from: Sequence,
+    gaps: Gaps,
     retained: RetainedTail,
     compact: Option<LatestByKey>,
     /// The state for offsets; `None` until the topic gets an `Append` or is trimmed.
@@ -85,6 +89,8 @@ pub(crate) struct Topic {
     /// The sequence after the last message that had a priority; 0 = none. After a negative one, it is
     /// `Sequence::MAX`.
     priority_end: Sequence,
+    /// The sequence after the last [timed](pull_ahead) message; 0 = none.
+    timed_end: Sequence,
     /// Which subscriptions get the messages of the last publish.
     routes: Routes,
 }
@@ -155,10 +161,12 @@ impl Topic {
             pins: BTreeSet::new(),
             trimmed_to: 1,
             kept_from: 1,
+            gaps: Gaps::default(),
             retained: RetainedTail::starting_at(1),
             compact: compact.then(LatestByKey::default),
             log: None,
             priority_end: 0,
+            timed_end: 0,
             routes: Routes::default(),
         }
     }

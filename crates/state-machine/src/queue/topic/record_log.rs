@@ -12,7 +12,6 @@ use crate::ids::{Offset, Sequence, TimestampMs};
 use crate::invariants::ensure;
 use crate::limits::{CONTINUATION_WAIT_MS, COUNTER_END, GATEWAY_PREFIX, PRODUCER_IDLE_MS};
 use crate::machine::LoadError;
-use crate::promotion::OFFSETS_SKIPPED;
 use crate::queue::Queue;
 use crate::queue::persist::rows::RowWriter;
 use crate::reply::{LogBounds, Rejection};
@@ -108,26 +107,8 @@ impl Queue {
         }
         let first = self.messages.iter_from(self.kept_from()).next();
         let kept = first.map_or(end_offset, |(first, _)| self.messages.span_of(first).offset(first));
-        // A reader within the gap of a promotion has missed nothing.
-        let kept = if kept == row.gap_end { kept.saturating_sub(OFFSETS_SKIPPED) } else { kept };
-        LogBounds { first_offset: kept.max(row.start_offset), end_offset }
-    }
-
-    /// Skips the offsets that the original region may have assigned without this standby seeing them.
-    /// Otherwise a reader that had got that far would miss new records.
-    pub(crate) fn skip_offsets(&mut self) {
-        let settings = self.settings();
-        let is_retained = settings.retain_ms != 0 || settings.retain_bytes != 0 || self.is_compact();
-        // Gateways count on the offsets of their own topics.
-        let is_internal = self.full_name().1.starts_with(GATEWAY_PREFIX);
-        if is_internal || !(is_retained || self.record_log().is_some()) {
-            return;
-        }
-        let gap_end = self.log_bounds().end_offset + OFFSETS_SKIPPED;
-        if let Some(log) = self.record_log_mut() {
-            log.row.extra_records += OFFSETS_SKIPPED;
-            log.row.gap_end = gap_end;
-        }
+        // A reader at a skipped offset has missed nothing.
+        LogBounds { first_offset: self.before_gap(kept).max(row.start_offset), end_offset }
     }
 
     /// Gives offsets to published messages that came without `Append`: each is one record.

@@ -109,8 +109,9 @@ impl Queue {
         };
         let bounds = self.log_bounds();
         let offset = self.messages.span_of(sequence).offset(sequence);
+        let count_before = |end| self.published_count(retained.from..end);
         // Some readers take a fixed time for each message, and others for each of its records.
-        let by_messages_ms = share_ms(retained.from, sequence, self.messages.next_sequence());
+        let by_messages_ms = share_ms(0, count_before(sequence), count_before(self.messages.next_sequence()));
         let by_records_ms = share_ms(bounds.first_offset, offset, bounds.end_offset);
         let age_ms = now_ms.saturating_sub(self.retained_since(sequence, &slot));
         by_messages_ms.min(by_records_ms).saturating_sub(age_ms)
@@ -215,7 +216,7 @@ impl Queue {
             return Err("more is retained than should be".into());
         }
         let all = self.messages.iter_from(topic.kept_from).count() as u64;
-        if all == self.messages.next_sequence() - topic.kept_from {
+        if all == self.published_count(topic.kept_from..self.messages.next_sequence()) {
             Ok(())
         } else {
             Err("the log has a gap".into())

@@ -2,6 +2,7 @@
 
 use super::Topic;
 use super::backlog_ttl::BacklogTtl;
+use super::gaps::Gaps;
 use super::matches::Matches;
 use super::record_log::RecordLog;
 use super::retain::RetainedTail;
@@ -63,7 +64,9 @@ impl Role {
                 let positions = digest::words(32, &[topic.trimmed_to, topic.kept_from, topic.retained.from]);
                 positions
                     ^ topic.copies.hash_sum
+                    ^ topic.gaps.hash()
                     ^ words_if_used(43, &[topic.priority_end])
+                    ^ words_if_used(340, &[topic.timed_end])
                     ^ topic.log.as_ref().map_or(0, |log| log.hash())
             }
             Self::Subscription(subscription) => subscription.head_hash() ^ subscription.ttl.hash(),
@@ -77,8 +80,10 @@ impl Role {
             Self::Topic(topic) => {
                 row.trimmed_to = topic.trimmed_to;
                 row.kept_from = topic.kept_from;
+                row.gaps.clone_from(&topic.gaps.0);
                 row.retained_from = topic.retained.from;
                 row.priority_end = topic.priority_end;
+                row.timed_end = topic.timed_end;
                 row.record_log = topic.log.as_ref().map(|log| log.row);
             }
             Self::Subscription(subscription) => {
@@ -166,12 +171,15 @@ impl Topic {
         )?;
         let is_published = row.priority_end <= row.next_sequence || row.priority_end == u64::MAX;
         ensure(is_published, "a message that was never published has a priority")?;
+        ensure(row.timed_end <= row.next_sequence, "a message that was never published has a timer")?;
         let compacted_from = row.record_log.map_or(0, |log| log.compacted_from);
         let compacted_from_max = if self.compact.is_some() { retained } else { 0 };
         ensure(compacted_from <= compacted_from_max, "compaction begins where it cannot")?;
         self.trimmed_to = row.trimmed_to;
         self.kept_from = kept;
+        self.gaps = Gaps::of_rows(&row.gaps, row.next_sequence)?;
         self.priority_end = row.priority_end;
+        self.timed_end = row.timed_end;
         self.retained = RetainedTail::starting_at(retained);
         let log = row.record_log.map(|log| RecordLog::of_row(log, row.next_sequence));
         self.log = log.transpose()?.map(Box::new);

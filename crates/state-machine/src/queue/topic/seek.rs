@@ -89,7 +89,7 @@ impl Queue {
     /// How many messages a subscription has from this one on.
     fn unsettled_from(&self, topic: &Self, from: Sequence) -> u64 {
         let waiting = match self.cursor() {
-            Some(_) => self.waiting().0.min(topic.messages.next_sequence().saturating_sub(from)),
+            Some(_) => self.waiting().0.min(topic.published_count(from..topic.messages.next_sequence())),
             None => self.waiting_from(topic, from).count() as u64,
         };
         waiting + self.messages.iter_from(from).count() as u64
@@ -119,7 +119,7 @@ impl Queue {
         let uid = self.uid();
         let end = topic.messages.next_sequence();
         let before = self.messages.move_cursor(sequence);
-        let count = end - sequence;
+        let count = topic.published_count(sequence..end);
         let bytes = topic.bytes_from(sequence);
         let Some(subscription) = self.subscription_mut() else { return };
         if subscription.matches.is_none() {
@@ -160,7 +160,7 @@ impl Queue {
             next
         } else {
             self.add_replayed(topic, replay);
-            replay.end
+            topic.past_gap(replay.end)
         };
         let Some(subscription) = self.subscription_mut() else {
             return invalid("only a subscription replays".into());

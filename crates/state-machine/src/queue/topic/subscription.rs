@@ -274,7 +274,7 @@ impl Queue {
             self.remove_without_round(sequence, EndReason::Cancelled);
         } else if has_failed {
             self.dead_letter_failed(sequence, now);
-        } else if is_running && expires_ms.is_some_and(|expires_ms| expires_ms <= context.now_ms) {
+        } else if is_running && expires_ms.is_some_and(|due_ms| due_ms <= now.ms && !self.puts_off(due_ms)) {
             self.expire_message(sequence, context.now());
         }
         self.conflate_group_of(None, sequence);

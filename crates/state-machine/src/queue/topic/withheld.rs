@@ -48,8 +48,9 @@ impl Queue {
         let subscription_count = self.topic().map_or(0, |topic| topic.subscriptions.len());
         let count_max = SEND_MESSAGES_MAX.min(FANOUT_MAX / subscription_count.max(1));
         let start = self.released_end();
-        let end = self.stable_sequence().min(start + count_max as u64);
-        let withheld_from = if end < self.messages.next_sequence() { end } else { 0 };
+        let end = self.stable_sequence().min(start + count_max as u64).min(self.next_gap(start));
+        let next = self.past_gap(end);
+        let withheld_from = if next < self.messages.next_sequence() { next } else { 0 };
         if let Some(log) = self.record_log_mut() {
             log.row.withheld_from = withheld_from;
         }

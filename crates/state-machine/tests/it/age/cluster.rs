@@ -211,6 +211,7 @@ impl Cluster {
                     source,
                     start,
                     declared_traits: None,
+                    gap_ms: 0,
                 };
                 (CommandKind::PutQueue(put), catalog::confirm(uid, version))
             };

@@ -102,7 +102,7 @@ fn shard() -> (Driver, Rows) {
         messages_max: 1,
         ..Default::default()
     }));
-    let detach = Detach { uid: 1, consumer: id(1), incarnation: 1, clean: false, process_gone: false };
+    let detach = Detach { uid: 1, consumer: id(1), incarnation: 1, clean: false, ..Detach::default() };
     driver.one(CommandKind::Detach(detach));
     rows.checkpoint(&mut driver.machine, true);
     (driver, rows)
@@ -126,7 +126,7 @@ fn suspects() -> (Driver, Rows) {
         })
     };
     driver.one(attach(1, 1));
-    let detach = Detach { uid: 1, consumer: id(1), incarnation: 1, clean: false, process_gone: false };
+    let detach = Detach { uid: 1, consumer: id(1), incarnation: 1, clean: false, ..Detach::default() };
     driver.one(CommandKind::Detach(detach));
     driver.now_ms += 10_000;
     driver.one(attach(2, 1));

@@ -117,6 +117,7 @@ fn name(kind: &CommandKind) -> &'static str {
         | CommandKind::PullWaiting(_) => unreachable!("see `holds`"),
         CommandKind::EnqueueDue(_) => unreachable!("see `copies`"),
         CommandKind::Forget(_) => unreachable!("see `forgetting`"),
+        CommandKind::Redeclare(_) | CommandKind::EndIf(_) => unreachable!("see `lifetime`"),
         CommandKind::Mark(_) => "mark",
         CommandKind::Replay(_) => "replay",
         CommandKind::Transfer(transfer) if transfer.messages.iter().any(|one| one.times != 0) => {
@@ -262,6 +263,7 @@ fn restore_samples() -> Vec<CommandKind> {
             next: RestoreNext::Complete.into(),
             dropped: vec![105, 106],
             by_wall_clock: false,
+            gap_ms: 0,
         }),
         CommandKind::BeginRestore(BeginRestore { uid_count: 1_001 }),
         CommandKind::NameRestored(NameRestored {
@@ -410,7 +412,7 @@ fn shard_samples() -> Vec<CommandKind> {
             consumer: id(4),
             incarnation: 2,
             clean: true,
-            process_gone: false,
+            ..Detach::default()
         }),
         window_sample(),
         CommandKind::Settle(Settle {

@@ -30,6 +30,7 @@ pub fn names() -> Vec<String> {
         "restore",
         "stay",
         "queue-moved",
+        "topic-timed",
         "queue",
         "consumer",
         "consumer-active",
@@ -109,6 +110,7 @@ fn golden_row_of_a_restore() {
             phase: 1,
             incomplete_uid: 105,
             copy_state: 0,
+            gap_ms: 0,
         },
     );
 }
@@ -191,6 +193,7 @@ fn golden_rows_of_topics_and_what_takes_from_them() {
     let ranked = PageMessage { offset: 4, priority: 31, ..PageMessage::default() };
     check("row-page-priority", &PageRow { first: 65, messages: vec![ranked] });
     check("row-topic-priority", &QueueRow { priority_end: 78, ..QueueRow::default() });
+    check("row-topic-timed", &QueueRow { timed_end: 79, ..QueueRow::default() });
     check("row-topic-retained", &QueueRow { retained_from: 80, kept_from: 78, ..QueueRow::default() });
     check(
         "row-catalog-start",

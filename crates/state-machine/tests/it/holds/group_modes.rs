@@ -56,7 +56,7 @@ fn a_sticky_group_stays_with_its_stream_until_that_ends() {
         world.grant(ANN, messages(100), true).unwrap();
         world.send(&["a"]);
         assert_eq!(world.delivered(), []);
-        let detach = Detach { uid: UID, consumer: id(ANN), incarnation: 0, clean: true, process_gone: false };
+        let detach = Detach { uid: UID, consumer: id(ANN), incarnation: 0, clean: true, ..Detach::default() };
         world.apply(CommandKind::Detach(detach)).unwrap();
         assert_eq!(sequences(&world.delivered()), [5]);
     }

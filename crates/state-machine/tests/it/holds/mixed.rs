@@ -137,7 +137,7 @@ fn rare_command(who: u64, sequences: Vec<Sequence>, random: &mut Rng) -> Command
             consumer: id(who),
             incarnation: 0,
             clean: random.chance(50),
-            process_gone: false,
+            ..Detach::default()
         }),
         4..6 => CommandKind::Redrive(Redrive { uid: UID, sequences }),
         _ => CommandKind::DeleteMessages(DeleteMessages { uid: UID, sequences, end_reason: 0 }),

@@ -3,6 +3,7 @@
 //!
 //! `PHALANX_LOG_HISTORIES` sets the number of histories, `PHALANX_LOG_SEED` the first seed.
 
+mod gaps;
 mod key_retention;
 mod late_compaction;
 mod model;

@@ -217,7 +217,7 @@ impl Profile {
                 let consumer = self.who(rng);
                 let incarnation = incarnation(rng, queue, consumer);
                 let clean = rng.chance(40);
-                CommandKind::Detach(Detach { uid, consumer, incarnation, clean, process_gone: false })
+                CommandKind::Detach(Detach { uid, consumer, incarnation, clean, ..Detach::default() })
             }
             (690..730, queue) => CommandKind::SetWindow(self.set_window(rng, uid, queue)),
             (_, queue) => CommandKind::Settle(self.settle(rng, uid, queue)),

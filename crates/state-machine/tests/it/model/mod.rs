@@ -11,6 +11,7 @@ mod ends;
 mod generate;
 mod letters;
 mod order;
+mod presence;
 mod queue;
 mod rounds;
 mod run;

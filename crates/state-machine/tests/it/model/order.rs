@@ -67,7 +67,9 @@ impl Queue {
 
     /// Whether another consumer is the only one that may get messages now.
     pub fn is_on_standby(&self, consumer: Id128) -> bool {
-        let best = self.best_attached();
+        let present =
+            self.consumers.iter().filter(|one| one.is_absent() || Some(one.id) == self.best_attached());
+        let best = present.min_by_key(|one| (Reverse(one.priority), one.joined)).map(|best| best.id);
         let has_stream =
             |id| self.consumers.iter().any(|one| one.id == id && !matches!(one.stream, Stream::None { .. }));
         let is_beside = |id| self.settings.shared_receives && !has_stream(id);
@@ -104,6 +106,10 @@ impl Queue {
 
     /// The message that must make room next.
     pub fn next_evicted(&self) -> Option<usize> {
+        self.oldest_beyond_size().filter(|_| !self.has_waits())
+    }
+
+    pub fn oldest_beyond_size(&self) -> Option<usize> {
         // Messages on their way count until they have arrived or are parked, and push no other one out.
         let counts = |one: &&Message| match one.state {
             MessageState::Leaving { .. } => false,
@@ -140,12 +146,16 @@ impl Queue {
     pub fn ready_room(&self) -> usize {
         match (self.settings.ready_max as usize, self.settings.overflow) {
             (_, 0) if self.settings.ready_max_zero => 0,
-            (max @ 1.., 0) => max.saturating_sub(self.ready().count()),
+            (max @ 1.., 0) => max.saturating_sub(self.ready().count().saturating_sub(self.room_of_absent())),
             _ => usize::MAX,
         }
     }
 
     pub fn has_ready_surplus(&self) -> bool {
+        self.exceeds_ready_max() && !self.has_waits()
+    }
+
+    pub fn exceeds_ready_max(&self) -> bool {
         let ready = self.ready().count() as u64;
         let is_over = if self.settings.ready_max_zero {
             ready > 0

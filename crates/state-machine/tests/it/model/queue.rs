@@ -11,6 +11,7 @@ use phalanx_state_machine::command::{Backoff, PutQueue, QueueSettings};
 use phalanx_state_machine::ids::{Id128, Sequence, Token};
 use phalanx_state_machine::reply::{Delivery, LeaveReason, Payload, Reply, ReturnReason, SettleResult};
 
+use super::presence::Wait;
 use super::trials::Trial;
 
 /// `Err` names the broken promise.
@@ -175,6 +176,7 @@ pub struct Consumer {
     /// Its priority on queues that are not `single_active`.
     pub precedence: i64,
     pub trial: Option<Trial>,
+    pub wait: Option<Wait>,
     /// The last token that it had when it lost one.
     pub lost_through: Token,
     /// Its last delivery; `None`: the machine may have forgotten it.
@@ -363,6 +365,7 @@ impl Queue {
                 keep_leases: false,
                 precedence: 0,
                 trial: None,
+                wait: None,
                 lost_through: 0,
                 last_token: Some(0),
                 settle_results: Vec::new(),
@@ -506,7 +509,9 @@ impl Queue {
             _ => None,
         });
         let waiting = self.messages.iter().filter(|message| message.lease().is_none());
-        let other = waiting.filter_map(|message| message.expires_ms).chain(self.trial_due_ms());
+        let runs = |expires_ms: &u64| self.expiry_clock_ms(*expires_ms) == *expires_ms;
+        let expiries = waiting.filter_map(|message| message.expires_ms).filter(runs);
+        let other = expiries.chain(self.trial_due_ms()).chain(self.waits().map(|wait| wait.until_ms));
         messages.chain(holders).chain(other).min()
     }
 }

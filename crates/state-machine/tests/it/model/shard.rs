@@ -165,6 +165,7 @@ impl Shard {
                 let sent_before = queue.totals.sent;
                 queue.command(now_ms, kind, reply, effects)?;
                 queue.assign_after(sent_before, now_ms, effects)?;
+                queue.review_wait(now_ms, kind, reply, effects)?;
             }
         }
         Ok(())

@@ -118,7 +118,7 @@ impl Queue {
         }
         let is_back_soon = matches!(known.stream, Stream::Broken { until_ms }
             if now_ms < until_ms && now_ms + resume_ms < until_ms + 2_000);
-        if !(has_options && is_back_soon) {
+        if !(has_options && is_back_soon) && known.wait.is_none() {
             known.joined = streams;
         }
         known.stream = Stream::Attached;
@@ -224,6 +224,9 @@ impl Queue {
         let mut attached: Vec<(Id128, u64)> = Vec::new();
         for consumer in self.consumers.iter_mut().filter(|consumer| consumer.stream == Stream::Attached) {
             consumer.stream = Stream::Broken { until_ms };
+            if self.level >= LEVEL && !consumer.retired {
+                consumer.begin_wait(now_ms, until_ms);
+            }
             attached.push((consumer.id, consumer.incarnation));
         }
         let mut told = Vec::new();

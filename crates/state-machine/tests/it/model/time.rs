@@ -16,6 +16,8 @@ impl Queue {
     /// Everything that is due at `now_ms`: leases, lost consumers, delays.
     pub fn sweep(&mut self, now_ms: u64, effects: &mut Effects) -> Check {
         self.end_trials(now_ms);
+        self.end_due_waits(now_ms, effects)?;
+        self.messages.iter_mut().for_each(|message| message.returned_ms = 0);
         let mut at_ms = 0;
         let mut by = 0;
         let mut cause = ReturnReason::GroupReturned;
@@ -115,7 +117,7 @@ impl Queue {
                 }
                 _ => None,
             };
-            let expiry = message.expires_ms.filter(|_| message.has_expired(now_ms));
+            let expiry = message.expires_ms.filter(|_| message.has_expired(self.expiry_clock_ms(now_ms)));
             let expiry = expiry.map(|expires_ms| match message.returned_ms {
                 returned_ms if returned_ms > expires_ms => {
                     (returned_ms, [0, message.returned_by, expires_ms], true, place)
@@ -179,7 +181,7 @@ impl Queue {
     /// An expired message was returned in this entry: nothing is delivered until the next entry has removed
     /// it.
     pub fn is_behind(&self, now_ms: u64) -> bool {
-        self.messages.iter().any(|message| message.has_expired(now_ms))
+        self.messages.iter().any(|message| message.has_expired(self.expiry_clock_ms(now_ms)))
     }
 
     /// The next message that must be delivered now, and the consumers that may get it.
@@ -211,6 +213,9 @@ impl Queue {
             self.consumers.iter().filter(|consumer| self.has_room(consumer, payload_bytes)).collect();
         let highest = open.iter().map(|consumer| consumer.precedence).max();
         open.retain(|consumer| Some(consumer.precedence) == highest);
+        open.retain(|one| {
+            !self.consumers.iter().any(|other| other.is_absent() && other.priority > one.priority)
+        });
         let fewest = open.iter().map(|consumer| self.in_flight(consumer.id).len()).min();
         let mut least: Vec<&Consumer> = open;
         least.retain(|consumer| Some(self.in_flight(consumer.id).len()) == fewest);

@@ -1,7 +1,7 @@
 //! Queues that expire when nobody uses them, and queues for one consumer.
 
 use phalanx_state_machine::command::{
-    Attach, CommandKind, Detach, QueueSettings, Receive, SettleAction, Tick, Transferred,
+    Attach, CommandKind, Detach, EndIf, QueueSettings, Receive, Redeclare, SettleAction, Tick, Transferred,
 };
 use phalanx_state_machine::reply::{Rejection, Reply, SettleResult};
 
@@ -25,7 +25,7 @@ fn detach(name: &str, incarnation: u64) -> CommandKind {
         consumer: id(name),
         incarnation,
         clean: true,
-        process_gone: false,
+        ..Detach::default()
     })
 }
 
@@ -131,7 +131,7 @@ fn an_exclusive_queue_has_one_consumer_at_a_time() {
         consumer: id("ann"),
         incarnation: 2,
         clean: false,
-        process_gone: false,
+        ..Detach::default()
     }));
     assert_eq!(queue.at(102).apply(attach("bob", 1)), Reply::Rejected(Rejection::Exclusive));
     assert!(matches!(queue.at(103).apply(attach("bob", 1)), Reply::Attached { .. }));
@@ -183,4 +183,43 @@ fn an_auto_delete_queue_is_deleted_only_when_its_dead_letters_have_reached_their
     assert!(queue.machine.next_expired().is_none() && !queue.machine.has_leader_tasks());
     queue.at(5).apply(CommandKind::Transferred(Transferred { uid: UID, through: 1, target: 9 }));
     assert!(queue.machine.next_expired().is_some() && queue.machine.has_leader_tasks());
+}
+
+fn auto_deleting_at(level: u32) -> Scenario {
+    Scenario::at_level(level, QueueSettings { auto_delete: true, resume_ms: 100, ..QueueSettings::default() })
+}
+
+#[test]
+fn a_queue_that_is_declared_while_its_last_consumer_is_away_stays_until_it_has_had_another() {
+    let redeclare = || CommandKind::Redeclare(Redeclare { uid: UID });
+    for next in ["ann", "bob"] {
+        let mut queue = auto_deleting_at(phalanx_levels::LEVEL);
+        queue.at(0).attach("ann", 1, 1).expect_empty();
+        assert_eq!(queue.at(1).apply(redeclare()), Reply::Done);
+        queue.at(2).detach("ann", 1, false);
+        assert!(queue.machine.is_ending(UID), "the declaration came while she was there");
+        assert_eq!(queue.at(3).apply(redeclare()), Reply::Done);
+        queue.at(4).send(&["kept"]);
+        queue.restart();
+        queue.at(60_000).attach(next, 2, 1).expect(&["kept"]);
+        queue.at(60_001).detach(next, 2, true);
+        assert!(queue.machine.next_expired().is_some());
+    }
+    let refused = auto_deleting_at(10).at(0).apply(redeclare());
+    assert_eq!(refused, Reply::Rejected(Rejection::Unsupported));
+}
+
+#[test]
+fn no_send_or_consumer_comes_between_the_conditions_of_a_deletion_and_its_effect() {
+    let end_if = |is_empty, is_unused| CommandKind::EndIf(EndIf { uid: UID, is_empty, is_unused });
+    let is_refused = |reply| matches!(reply, Reply::Rejected(Rejection::VersionMismatch { .. }));
+    let mut queue = Scenario::at_level(phalanx_levels::LEVEL, QueueSettings::default());
+    queue.at(0).send(&["m1"]);
+    assert!(is_refused(queue.at(1).apply(end_if(true, false))));
+    queue.at(2).attach("ann", 1, 1).expect(&["m1"]);
+    queue.at(3).detach("ann", 1, false);
+    assert!(is_refused(queue.at(4).apply(end_if(false, true))), "she may reconnect");
+    let replies = queue.at(5).apply_all(vec![end_if(true, false), attach("bob", 1)]).replies;
+    assert_eq!(replies, [Reply::Done, Reply::Rejected(Rejection::QueueGone)]);
+    assert!(queue.machine.next_expired().is_some());
 }

@@ -19,6 +19,7 @@ mod limits;
 mod looking;
 mod overflow;
 mod page_rewrites;
+mod presence;
 mod priority;
 mod ready_limit;
 mod receivers;

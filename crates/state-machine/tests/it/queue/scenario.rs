@@ -252,7 +252,7 @@ impl Step<'_> {
     }
 
     pub(super) fn detach(self, who: &str, incarnation: u64, clean: bool) {
-        let detach = Detach { uid: UID, consumer: id(who), incarnation, clean, process_gone: false };
+        let detach = Detach { uid: UID, consumer: id(who), incarnation, clean, ..Detach::default() };
         assert_eq!(self.apply(CommandKind::Detach(detach)), Reply::Done);
     }
 

@@ -6,6 +6,7 @@
 mod copies;
 mod model;
 mod rules;
+mod states;
 mod timed;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -94,6 +95,7 @@ fn put(uid: u64, version: u64, source: Option<(&str, &str)>) -> CommandKind {
         source,
         start,
         declared_traits: None,
+        gap_ms: 0,
     })
 }
 

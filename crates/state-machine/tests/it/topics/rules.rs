@@ -50,7 +50,7 @@ fn command(random: &mut Rng, round: u64) -> CommandKind {
             consumer,
             incarnation: round,
             clean: random.chance(50),
-            process_gone: false,
+            ..Detach::default()
         }),
         58..62 => CommandKind::SetWindow(SetWindow {
             uid,

@@ -1,5 +1,6 @@
 //! Delays and expiry of a topic's messages: each subscription has its own, and a binding keeps them.
 
+use phalanx_levels::{Feature, LEVEL};
 use phalanx_state_machine::command::{
     Backlog, CommandKind, DeliveryOptions, Inbox, NewMessage, ParkUndeliverable, PutQueue, QueueKind,
     QueueSettings, Receive, Seek, Send, Source, Tick, TopicPosition, TopicPositionKind,
@@ -26,7 +27,12 @@ struct World {
 impl World {
     /// A topic with a subscription, one with settings of its own, and a queue that it feeds.
     fn new(settings: QueueSettings) -> Self {
+        Self::at_level(LEVEL, settings)
+    }
+
+    fn at_level(level: u32, settings: QueueSettings) -> Self {
         let mut driver = Driver::new(MachineKind::Shard(1));
+        driver.level = level;
         let source = |target| Some(Source { topic: TOPIC, target, ..Source::default() });
         let put = |uid, kind: QueueKind, source, settings| {
             let kind = kind.into();
@@ -247,7 +253,8 @@ fn a_plain_standalone_subscription_keeps_its_attempts_and_counts_its_hops() {
 
 #[test]
 fn more_changes_than_a_subscription_remembers_expire_nothing_early() {
-    let mut world = World::new(with_ttl(1_000));
+    // From this level on, it would pull these few messages, and need not remember anything.
+    let mut world = World::at_level(Feature::BacklogStates.level() - 1, with_ttl(1_000));
     world.publish("a", DeliveryOptions::default());
     world.publish("b", DeliveryOptions::default());
     for ttl_ms in 1..EARLIER_TTLS_MAX as u64 + 2 {

@@ -193,8 +193,8 @@ async fn a_client_is_warned_of_what_has_no_effect() {
         ("PUT", "/api/vhosts/shop", r#"{"tracing":true}"#, "tracing"),
         ("PUT", "/api/vhosts/shop", r#"{"protected_from_deletion":1}"#, "protected"),
         ("PUT", "/api/users/ann", r#"{"tags":"impersonator"}"#, "impersonator"),
-        ("PUT", "/api/policies/shop/p", r#"{"pattern":"x","definition":{"expires":100}}"#, "expires"),
-        ("PUT", "/api/queues/%2F/q", r#"{"arguments":{"x-expires":100}}"#, "expires"),
+        ("PUT", "/api/policies/shop/p", r#"{"pattern":"x","definition":{"expires":40000000000}}"#, "expires"),
+        ("PUT", "/api/queues/%2F/q", r#"{"arguments":{"x-expires":40000000000}}"#, "expires"),
         ("GET", "/api/queues?lengths_age=60&lengths_incr=5", "", "samples"),
     ] {
         let request = http::Request::builder().method(method).uri(path);

@@ -46,6 +46,7 @@ async fn send_or_dead_letter(
     transit: Source<'_>,
     copy: &Outgoing,
 ) -> Result<(), Error> {
+    host.client.await_transactions(transit.queue, &copy.queue).await?;
     // The reply to a plain send would not tell a duplicate from a retry of this copy.
     let message = copy.message.clone().header(ROLL_BACK, "");
     match host.client.transaction().send(&copy.queue, [message]).commit().await {

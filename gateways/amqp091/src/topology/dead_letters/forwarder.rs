@@ -130,6 +130,7 @@ impl Forwarder<'_> {
                     }
                     Ok(Routing::Refused(copies, error)) => {
                         let next = self.to_move(delivery, copies, EndReason::Moved);
+                        self.forward(mover, &mut moves).await?;
                         self.forward_alone(next, Some(error)).await;
                     }
                     Ok(Routing::Cycle) => {

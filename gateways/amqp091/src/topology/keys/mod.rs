@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use super::arguments::Arguments;
 use super::errors::{Result, precondition_failed};
-use super::queues::{EXPIRES_MS_MAX, EXPIRES_MS_MIN, check_argument};
+use super::queues::{EXPIRES_MS_MAX, check_argument};
 use table::TABLE;
 
 /// Where a key is written.
@@ -62,8 +62,7 @@ pub(crate) fn check_arguments(place: Place, arguments: &Arguments) -> Result<()>
 
 /// Why a queue with this `expires` stays for longer than in RabbitMQ.
 pub(crate) fn expiry_warning(value: &Value) -> Option<&'static str> {
-    let is_rounded = !(EXPIRES_MS_MIN..=EXPIRES_MS_MAX).contains(&value.as_u64()?);
-    is_rounded.then_some("'expires' counts as at least one second, and beyond 365 days as never")
+    (value.as_u64()? > EXPIRES_MS_MAX).then_some("'expires' counts as never beyond 365 days")
 }
 
 /// Earlier releases took such times, and AMQP has no warning for the client.

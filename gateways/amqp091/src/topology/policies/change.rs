@@ -6,7 +6,7 @@ use std::time::Duration;
 use phalanx_client::{Extended, QueueSettings};
 
 use crate::topology::arguments::Arguments;
-use crate::topology::queues::{DeclaredQueue, LengthLimits, release_share};
+use crate::topology::queues::{DeclaredQueue, LengthLimits, OLDER_EXPIRES_MIN, release_share};
 
 /// Takes `settings` from the policies of `before` to those of `after`.
 pub(super) fn follow_policies(
@@ -20,6 +20,7 @@ pub(super) fn follow_policies(
     let [bare, old, new] = [&bare, before, after].map(|declared| {
         let mut implied = Extended::from(declared.settings(name));
         limits.count_only_ready(&mut implied);
+        limits.round_expiry(&mut implied);
         // To the cluster, a time to live of 0 would be none.
         implied.ttl = implied.ttl.map(|ttl| ttl.max(Duration::from_millis(1)));
         implied
@@ -31,6 +32,12 @@ pub(super) fn follow_policies(
     if changes("max-length-bytes") {
         settings.extra.ready_bytes_max_zero = false;
         release_share(settings);
+    }
+    // An older gateway has rounded the policy's time up, which must not look like the choice of an operator.
+    if settings.expires == old.expires.map(|expires| expires.max(OLDER_EXPIRES_MIN))
+        && old.expires != new.expires
+    {
+        settings.expires = old.expires;
     }
     let former_target = settings.dead_letter.clone();
     macro_rules! follow {

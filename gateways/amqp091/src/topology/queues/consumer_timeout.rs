@@ -25,6 +25,10 @@ impl DeclaredTimeout {
         let is_dormant = has_dormant_timeout(&info.queue, &info.extra, &declared);
         Some(Self { argument_ms, is_quorum: declared.is_quorum, is_dormant })
     }
+
+    pub(crate) fn is_quorum(self) -> bool {
+        self.is_quorum
+    }
 }
 
 impl Queues<'_> {

@@ -9,7 +9,7 @@ use phalanx_gateway::is_name_of_topic;
 use phalanx_levels::Feature;
 use tokio::time::Instant;
 
-use super::declared::DETACHED_WAIT;
+use super::declared::{DETACHED_WAIT, OLDER_EXPIRES_MIN};
 use super::{DeclaredQueue, Lookup, QueueStatus, Queues, is_client_queue, within_quota};
 use crate::codec::FieldTable;
 use crate::declarations;
@@ -74,6 +74,19 @@ impl Queues<'_> {
             tokio::time::sleep(NAME_PAUSE.max(began_at.elapsed() / 16)).await;
         }
         Err(ReplyError::new(ReplyCode::InternalError, format!("{object} is still being deleted")))
+    }
+
+    /// A passive declaration. It keeps no queue, as monitors repeat it, so it waits until it is known whether
+    /// an auto-delete queue has lost its last consumer.
+    pub(crate) async fn declare_passively(self, name: &str) -> Result<QueueStatus> {
+        let began_at = Instant::now();
+        loop {
+            let info = self.usable(name).await?;
+            if !info.is_ending() || began_at.elapsed() >= DETACHED_WAIT {
+                return Ok(QueueStatus::of(&info));
+            }
+            tokio::time::sleep(NAME_PAUSE.max(began_at.elapsed() / 16)).await;
+        }
     }
 
     /// Makes the checks of a declaration from a file. Returns the queue if it exists. Unlike a client's
@@ -143,6 +156,7 @@ impl Queues<'_> {
         let mut settings = Extended::from(declared.settings(name));
         settings.extra.parts = declared.parts();
         limits.count_only_ready(&mut settings);
+        limits.round_expiry(&mut settings);
         if limits.has_ready_max() {
             declared.add_delivery_settings(&mut settings);
         }
@@ -201,6 +215,12 @@ impl Queues<'_> {
                 return Ok(None);
             }
         }
+        if info.is_ending() {
+            match self.session.host.client.admin().redeclare_queue(&info.queue).await {
+                Err(error) if error.is_queue_missing() => return Ok(None),
+                redeclared => redeclared?,
+            }
+        }
         Ok(Some(QueueStatus::of(info)))
     }
 
@@ -245,6 +265,10 @@ impl Queues<'_> {
             other => other.inspect_err(|_| self.session.owner.forget(name))?,
         };
         self.complete_queue(&queue, declared).await?;
+        if queue.settings.expires.is_some_and(|expires| expires < OLDER_EXPIRES_MIN) {
+            // The creation has taken a good part of so short a time, which must count from the confirmation.
+            host.queues.look_up(name).await?;
+        }
         Ok(Some(QueueStatus::of_new(&queue)))
     }
 

@@ -41,7 +41,8 @@ const PRIORITY_BURST: u64 = 2;
 pub(super) const LENGTH_MAX: u64 = 1_000_000_000;
 pub(super) const BYTES_MAX: u64 = 64 << 40;
 pub(super) const BODY_BYTES_MAX: u64 = 16 << 20;
-pub(in crate::topology) const EXPIRES_MS_MIN: u64 = 1_000;
+/// The shortest `expires` below [`Feature::ShortExpiry`].
+pub(in crate::topology) const OLDER_EXPIRES_MIN: Duration = Duration::from_secs(1);
 pub(in crate::topology) const EXPIRES_MS_MAX: u64 = 365 * 86_400_000;
 /// How long the consumers of a gateway that is away keep their messages. A change of leaders must fit.
 pub(crate) const RESUME: Duration = Duration::from_secs(10);
@@ -172,7 +173,7 @@ impl DeclaredQueue {
             bytes_max: Some(bytes_max),
             body_bytes_max: Some(bytes_max.min(BODY_BYTES_MAX)),
             ttl: self.limit("message-ttl").map(Duration::from_millis),
-            expires: expires_ms.map(|expires_ms| Duration::from_millis(expires_ms.max(EXPIRES_MS_MIN))),
+            expires: expires_ms.map(|expires_ms| Duration::from_millis(expires_ms.max(1))),
             max_deliveries: Some(
                 self.delivery_limit()
                     .and_then(|limit| u32::try_from(limit).ok()?.checked_add(1))

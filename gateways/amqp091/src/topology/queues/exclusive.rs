@@ -115,6 +115,11 @@ impl ExclusiveOwners {
         Ok(keep_alive.is_none_or(|info| !info.consumers.iter().any(|consumer| consumer.attached)))
     }
 
+    /// Whether this is an exclusive queue whose gateway is away or gone.
+    pub(in crate::topology) async fn has_lost_gateway(&self, queue: &Queue) -> Result<bool> {
+        Ok(session_of(queue).is_some() && (queue.owner.is_empty() || self.is_gateway_away(queue).await?))
+    }
+
     /// Whether the queue has outlasted its gateway. It is then deleted, once its dead letters have left.
     pub(super) async fn delete_if_orphaned(&self, queue: &Queue) -> Result<bool> {
         let Some(session) = session_of(queue).filter(|_| queue.owner.is_empty()) else { return Ok(false) };

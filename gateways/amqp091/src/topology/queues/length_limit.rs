@@ -7,7 +7,7 @@ use phalanx_client::{Extended, Overflow, QueueSettings};
 use phalanx_gateway::Features;
 use phalanx_levels::Feature;
 
-use super::declared::{BODY_BYTES_MAX, BYTES_MAX, LENGTH_MAX};
+use super::declared::{BODY_BYTES_MAX, BYTES_MAX, LENGTH_MAX, OLDER_EXPIRES_MIN};
 use crate::topology::arguments::Arguments;
 use crate::topology::upgrade::needs_mark;
 
@@ -30,6 +30,13 @@ impl LengthLimits {
     /// Whether the cluster knows limits of 0.
     pub(in crate::topology) fn has_zero_limits(&self) -> bool {
         self.is_sure_of(Feature::ZeroReadyLimits)
+    }
+
+    /// Rounds `expires` up to what the cluster knows.
+    pub(in crate::topology) fn round_expiry(&self, settings: &mut QueueSettings) {
+        if !self.is_sure_of(Feature::ShortExpiry) {
+            settings.expires = settings.expires.map(|expires| expires.max(OLDER_EXPIRES_MIN));
+        }
     }
 
     /// The `set_at_level` of a queue or policy that is written now with these values.

@@ -19,6 +19,7 @@ use std::sync::Arc;
 
 use phalanx_client::{AccessAction, ConsumerInfo, Extended, Queue, QueueInfo};
 use phalanx_gateway::RESERVED_PREFIX;
+use phalanx_levels::Feature;
 use tokio::time::Instant;
 
 use super::errors::{Result, is_valid_name, precondition_failed};
@@ -30,7 +31,7 @@ pub(crate) use declare::QueueDeclaration;
 use declare::RECONNECT_WAIT;
 use declared::DETACHED_WAIT;
 pub(crate) use declared::{ANNOTATION, DeclaredQueue, RESUME};
-pub(super) use declared::{EXPIRES_MS_MAX, EXPIRES_MS_MIN, check_argument};
+pub(super) use declared::{EXPIRES_MS_MAX, OLDER_EXPIRES_MIN, check_argument};
 pub(crate) use delayed_retry::DelayedRetry;
 pub(super) use exclusive::{ExclusiveOwner, ExclusiveOwners};
 pub(super) use length_limit::LengthLimits;
@@ -179,7 +180,13 @@ impl<'a> Queues<'a> {
         if if_unused && status.consumers > 0 {
             return Err(precondition_failed(format!("{object} in use")));
         }
-        self.session.host.queues.delete(name).await?;
+        // A publish or a consumer may come after these checks. Parts have no log in common that could tell.
+        let is_atomic = self.session.features().has(Feature::Redeclarations) && info.parts().is_empty();
+        let queues = &self.session.host.queues;
+        if !queues.delete_if(&info.queue, if_empty && is_atomic, if_unused && is_atomic).await? {
+            let why = if if_empty { "not empty" } else { "in use" };
+            return Err(precondition_failed(format!("{object} {why}")));
+        }
         self.session.owner.forget(name);
         Ok(status.messages)
     }

@@ -90,9 +90,16 @@ impl<'a> Requirements<'a> {
         let is_on = |name: &str| wanted.arguments.get(name).is_some_and(|one| one == true || one == "true");
         let retry_type = arguments::text(&wanted.arguments, "x-delayed-retry-type");
         let ignores_priority = self.queue.declaration().traits.has(Trait::IgnoresPriority);
+        // Releases have accepted any shorter time for a queue that expires after a second.
+        let rounded =
+            |expires: Option<std::time::Duration>| expires.max(expires.and(Some(super::OLDER_EXPIRES_MIN)));
         let lacks = [
             ("auto_delete", wanted.auto_delete && !settings.auto_delete, WOULD_DELETE_QUEUE),
-            ("x-expires", self.names("x-expires") && settings.expires != implied.expires, WOULD_DELETE_QUEUE),
+            (
+                "x-expires",
+                self.names("x-expires") && rounded(settings.expires) != rounded(implied.expires),
+                WOULD_DELETE_QUEUE,
+            ),
             (
                 "x-max-priority",
                 ignores_priority && wanted.arguments.get("x-max-priority").and_then(Value::as_u64) > Some(0),

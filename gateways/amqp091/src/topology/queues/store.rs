@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use phalanx_client::{Client, DeadLetterReason, Extended, Queue, QueueInfo, Trait};
+use phalanx_client::{Client, DeadLetterReason, Error, Extended, Queue, QueueInfo, Trait};
 use phalanx_gateway::{Features, LookupCache, Retention};
 use phalanx_levels::Feature;
 use tokio::time::Instant;
@@ -107,8 +107,21 @@ impl QueueStore {
 
     /// Deletes a queue with its bindings, if it exists.
     pub(in crate::topology) async fn delete(&self, name: &str) -> Result<()> {
+        self.delete_by(name, self.client.admin().delete_queue(name)).await.map(drop)
+    }
+
+    /// Like [`Self::delete`], but spares a later queue of the name. `false`: a condition does not hold.
+    pub(super) async fn delete_if(&self, queue: &Queue, is_empty: bool, is_unused: bool) -> Result<bool> {
+        let admin = self.client.admin().only_uid(queue.uid);
+        self.delete_by(&queue.name, admin.delete_queue_if(&queue.name, is_empty, is_unused)).await
+    }
+
+    async fn delete_by(&self, name: &str, deletion: impl Future<Output = Result<(), Error>>) -> Result<bool> {
         let bindings = self.bindings_to_queue(name).await?;
-        match self.client.admin().delete_queue(name).await {
+        match Box::pin(deletion).await {
+            Err(Error::VersionMismatch { .. }) => return Ok(false),
+            // Another queue has the name, and the bindings may be its own.
+            Err(Error::QueueGone { .. }) => return Ok(true),
             Err(error) if !error.is_queue_missing() => return Err(error.into()),
             _ => self.cache.forget(name),
         }
@@ -117,7 +130,7 @@ impl QueueStore {
             // The next publish may need the alternate exchange, and arrive at another gateway.
             self.records.wait_until_effective().await;
         }
-        Ok(())
+        Ok(true)
     }
 
     /// Deletes exactly this queue with its bindings, even though others may delete and redeclare its name
@@ -178,8 +191,11 @@ impl QueueStore {
         if can_expire && !info.consumers.iter().any(|consumer| consumer.attached) {
             // No message has this sequence, so the receive takes none. An expired queue refuses it.
             let received = self.client.receiver(name).receive_parked(&[u64::MAX]).await;
-            if received.is_err_and(|error| error.is_queue_missing()) {
-                return Ok(Lookup::Expired);
+            match received {
+                Err(error) if error.is_queue_missing() => return Ok(Lookup::Expired),
+                // The use may not have counted, so the queue could expire right after it was confirmed.
+                Err(error) if phalanx_gateway::is_transient(&error) => return Err(error.into()),
+                _ => {}
             }
         }
         Ok(Lookup::Found(info))

@@ -49,6 +49,10 @@ pub(crate) struct Exchange {
     pub(crate) auto_delete: bool,
     pub(crate) internal: bool,
     pub(crate) arguments: Arguments,
+    /// With `auto_delete`: it was declared when all its bindings led to queues that had ended or were about
+    /// to. So it stays until it has had another binding.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_redeclared: bool,
 }
 
 /// Where a binding leads.
@@ -181,6 +185,7 @@ mod tests {
             include_str!("../../../tests/golden/records-10.txt"),
             include_str!("../../../tests/golden/records-10-grants.txt"),
             include_str!("../../../tests/golden/records-11.txt"),
+            include_str!("../../../tests/golden/records-11-exchanges.txt"),
         ];
         for line in files.into_iter().flat_map(str::lines) {
             let (key, value) = line.split_once(' ').unwrap();

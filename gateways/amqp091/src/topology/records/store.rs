@@ -116,8 +116,9 @@ impl RecordStore {
     /// The version of an auto-delete exchange that has no bindings.
     fn abandoned_version(&self, exchange: &str) -> Option<u64> {
         let table = self.read();
+        let found = table.exchanges.get(exchange)?;
         let is_abandoned =
-            table.exchanges.get(exchange)?.auto_delete && !table.by_source.contains_key(exchange);
+            found.auto_delete && !found.is_redeclared && !table.by_source.contains_key(exchange);
         is_abandoned.then_some(table.entries.get(&exchange_key(exchange))?.version)
     }
 

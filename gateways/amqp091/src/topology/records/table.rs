@@ -60,6 +60,7 @@ impl Table {
                 auto_delete: false,
                 internal: name.starts_with("amq.rabbitmq."),
                 arguments: Arguments::new(),
+                is_redeclared: false,
             };
             (name.to_owned(), exchange)
         });

@@ -47,18 +47,18 @@ impl<'a> Bindings<'a> {
             Destination::Exchange(_) => None,
         };
         let entry = Entry::Binding(binding);
-        loop {
+        let is_new = loop {
             let stored = records.read().entries.get(&entry.key()).cloned();
             if stored.as_ref().is_some_and(|stored| stored.entry == entry) {
-                break;
+                break false;
             }
             if records.put(&entry, stored.map(|stored| stored.version)).await? {
-                if exchange.auto_delete {
-                    // A new version stops, or undoes, a deletion by a gateway that saw no binding.
-                    records.put(&Entry::Exchange(exchange), None).await?;
-                }
-                break;
+                break true;
             }
+        };
+        if exchange.auto_delete && (is_new || exchange.is_redeclared) {
+            // A new version stops, or undoes, a deletion by a gateway that saw no binding.
+            records.put(&Entry::Exchange(Exchange { is_redeclared: false, ..exchange }), None).await?;
         }
         let dead_lettering = records.read().queues_with_declarer(Some(source));
         Box::pin(store_grants(&self.session.host, dead_lettering, bound.as_deref())).await?;

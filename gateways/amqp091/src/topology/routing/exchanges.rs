@@ -7,6 +7,7 @@ use phalanx_levels::Feature;
 use tokio::time::Instant;
 
 use super::consistent_hash::{self, HASH_HEADER, HASH_PROPERTY};
+use super::redeclaration::redeclare;
 use super::router::{Route, alternate_of};
 use super::traffic::TrafficFigures;
 use super::{ALTERNATE_EXCHANGE, DELAYED_KIND, DELAYED_TYPE, Matching};
@@ -112,8 +113,14 @@ impl<'a> Exchanges<'a> {
 
     /// Creates an exchange, or checks that the one with this name is equivalent.
     pub(crate) async fn declare(self, name: &str, declaration: ExchangeDeclaration<'_>) -> Result<()> {
-        let Some(wanted) = self.plan(name, declaration).await? else { return Ok(()) };
         let host = &self.session.host;
+        let wanted = loop {
+            match self.plan(name, declaration).await? {
+                Some(wanted) => break wanted,
+                None if !declaration.auto_delete || Box::pin(redeclare(host, name)).await? => return Ok(()),
+                None => {}
+            }
+        };
         let object = host.exchange(name);
         host.records.remove_bindings_of_deleted(name).await?;
         host.records.put(&Entry::Exchange(wanted.clone()), Some(0)).await?;
@@ -142,6 +149,7 @@ impl<'a> Exchanges<'a> {
             auto_delete,
             internal,
             arguments,
+            is_redeclared: false,
         };
         check_valid(object, &wanted)?;
         host.records.sync().await?;

@@ -8,6 +8,7 @@ mod headers;
 mod index;
 mod mismatch;
 mod reach;
+mod redeclaration;
 mod router;
 mod traffic;
 

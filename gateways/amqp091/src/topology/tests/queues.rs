@@ -150,3 +150,38 @@ async fn a_topic_does_not_pass_for_the_queue_of_its_name() {
     let error = declare(&fixture.one, "news", "durable", json!({})).await.unwrap_err();
     assert!(error.code == ReplyCode::PreconditionFailed && error.text.contains("a topic"), "{error}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_deletion_if_empty_never_takes_a_confirmed_message_along() {
+    let fixture = Fixture::start().await;
+    let mut outcomes = std::collections::BTreeSet::new();
+    // The send comes a little later each time, so it also meets the time between the check and the deletion.
+    for step_count in 0..300 {
+        fixture.queue("q", json!({})).await;
+        let send = async {
+            for _ in 0..step_count {
+                tokio::task::yield_now().await;
+            }
+            fixture.client.send("q", ["m"]).await
+        };
+        let (deleted, sent) = tokio::join!(fixture.one.queues().delete("q", false, true), send);
+        outcomes.insert((deleted.is_ok(), sent.is_ok()));
+        fixture.one.queues().delete("q", false, false).await.unwrap();
+    }
+    assert!(outcomes.iter().all(|(is_deleted, is_sent)| is_deleted != is_sent), "{outcomes:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_auto_delete_exchange_that_is_declared_after_its_queue_has_expired_stays() {
+    let fixture = Fixture::start().await;
+    fixture.queue("brief", json!({"x-expires": 1000})).await;
+    for name in ["auto-wanted", "auto-forgotten"] {
+        fixture.exchange(name, "fanout", json!({})).await;
+        fixture.bind(name, "brief", "").await;
+    }
+    sleep(Duration::from_secs(2)).await;
+    fixture.exchange("auto-wanted", "fanout", json!({})).await;
+    sleep(SWEPT).await;
+    fixture.other.exchanges().check("auto-wanted").await.unwrap();
+    assert!(fixture.other.exchanges().check("auto-forgotten").await.is_err());
+}

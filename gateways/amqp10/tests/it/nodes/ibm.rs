@@ -2,8 +2,12 @@
 
 use std::time::Duration;
 
-use phalanx_amqp10_wire::{Properties, condition};
-use phalanx_client::{Annotations, QueueSettings};
+use phalanx_amqp10_wire::{Open, Properties, condition};
+use phalanx_client::{Annotations, QueueSettings, TopicSettings};
+use phalanx_gateway::{Peer, edit_subscription};
+use phalanx_gateway_amqp10::{Amqp10Gateway, Settings};
+use phalanx_gateway_amqp10_kit::topics;
+use phalanx_gateway_testkit::GatewayHandle;
 
 use super::*;
 use crate::receiving::{Scenario, bodies};
@@ -117,4 +121,74 @@ async fn a_subscription_with_properties_in_its_topic_string_is_corrected_and_kee
     assert_eq!(take(client, link).await, "earlier");
     send(client, "topic://a", "later").await;
     assert_eq!(take(client, link).await, "later");
+}
+
+/// What an earlier release has stored for a durable subscriber of `topic://{topic}`.
+async fn store_older_subscription(fixture: &Fixture, client: &mut RawClient, name: &str, topic: &str) {
+    let link = client.attach(durable(name, topic)).await.unwrap();
+    suspend(client, link).await;
+    let admin = fixture.native.admin();
+    let all = admin.list_standalone_subscriptions(None).await.unwrap();
+    let found = all.iter().find(|found| found.subscription.name.contains(&format!(":{name}."))).unwrap();
+    let older = topics::subscription(topic).unwrap();
+    let edit = edit_subscription(&admin, "", &found.subscription.name, |settings, _| {
+        settings.pattern.clone_from(&older.pattern);
+        settings.filter.clone_from(&older.filter);
+    });
+    edit.await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stored_subscription_with_properties_gets_the_messages_of_its_address_once_and_no_others() {
+    for (wanted, taken, left) in [
+        ("a_b.c", "a_b.c", "a_b"),
+        ("+/b_", "a/b_", "a/bb"),
+        ("#/b", "b", "a/ab"),
+        ("n.*.c", "n.b.c", "n.b.d"),
+    ] {
+        let fixture = Fixture::start().await;
+        let client = &mut fixture.connect().await;
+        let whole = |topic: &str| format!("{topic}?brokerVersion=1");
+        let uri = |topic: &str| format!("topic://{}", whole(topic));
+        store_older_subscription(&fixture, client, "d", &whole(wanted)).await;
+        let all = client.attach(subscriber("#")).await.unwrap();
+        send(client, &uri(taken), "away").await;
+        send(client, &uri(left), "other").await;
+        send(client, &format!("topic://{taken}"), "plain").await;
+        assert_eq!(take(client, all).await, "away other plain");
+        let link = client.attach(durable("d", &uri(wanted))).await.unwrap();
+        send(client, &uri(taken), "back").await;
+        send(client, &uri(left), "other").await;
+        send(client, &format!("topic://{taken}"), "plain").await;
+        assert_eq!(take(client, link).await, "away back plain", "{wanted}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_gateway_that_has_not_heard_of_the_level_meets_those_that_have() {
+    let fixture = Fixture::start().await;
+    let lagging = GatewayHandle::start_at_level::<Amqp10Gateway>(9, &fixture.native, Settings::default());
+    let open = Open { container_id: "tests".to_owned(), ..Open::default() };
+    let mut old = RawClient::new(lagging.socket(Peer::default())).open_with(open).await;
+    let mut new = fixture.connect_as("new").await;
+    let address = "topic://a?brokerVersion=1";
+    let subscription = || selecting(durable("d", address), "text <> 'unwanted'");
+    let old_link = old.attach(subscription()).await.unwrap();
+    let new_link = new.attach(subscription()).await.unwrap();
+    for text in ["m", "unwanted"] {
+        send(&mut old, address, text).await;
+        send(&mut new, address, text).await;
+    }
+    assert_eq!(take(&mut old, old_link).await, "m m");
+    assert_eq!(take(&mut new, new_link).await, "m m");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_topic_with_the_whole_address_as_its_name_keeps_it() {
+    let fixture = Fixture::start().await;
+    let client = &mut fixture.connect().await;
+    fixture.native.admin().create_topic("a?version=7", TopicSettings::default()).await.unwrap();
+    let link = client.attach(subscriber("a?version=7")).await.unwrap();
+    send(client, "topic://a?version=7", "m").await;
+    assert_eq!(take(client, link).await, "m");
 }

@@ -206,6 +206,9 @@ impl Coordinator {
                 row.replace_producer_id();
             }
         }
+        if std::mem::take(&mut transaction.is_revoked) {
+            transaction.row.revoke_producer_id();
+        }
         // The offsets come first: if the row is not stored, the next coordinator writes them again.
         self.store_offsets(&mut state, offsets);
         self.store_transaction(&mut transaction);

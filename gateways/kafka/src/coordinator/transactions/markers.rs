@@ -120,7 +120,10 @@ impl Coordinator {
     fn find_transaction(&self, open: &LogProducer) -> Option<(String, TransactionPhase)> {
         let state = self.state.lock();
         let mut rows = state.transactions.values().map(|transaction| &transaction.row);
-        let row = rows.find(|row| row.producer_id as u64 == open.id && row.number == open.transaction)?;
+        // A promotion replaces the producer id of a commit whose marker this partition may have lost.
+        let ids = |row: &TransactionRow| [Some(row.producer_id), row.resumable_producer_id];
+        let row =
+            rows.find(|row| ids(row).contains(&Some(open.id as i64)) && row.number == open.transaction)?;
         Some((row.id.clone(), row.phase()))
     }
 }

@@ -42,6 +42,8 @@ pub(super) struct Transaction {
     journal_position: u64,
     /// When this coordinator last added offsets to a transaction of this id.
     offsets_added_at: Option<Instant>,
+    /// Whether the producer id is replaced as soon as the transaction has ended: see [`Self::revoke`].
+    is_revoked: bool,
 }
 
 /// The transactional id, producer id and epoch that a request claims.
@@ -67,6 +69,25 @@ impl Transaction {
             connection: 0,
             journal_position: 0,
             offsets_added_at: None,
+            is_revoked: false,
+        }
+    }
+
+    /// Fences whoever had this transactional id before a restore or a promotion, and aborts its open
+    /// transaction.
+    ///
+    /// The lost history may have ended that transaction, begun others, and given out any later epoch. So only
+    /// a new producer id is safe. Nothing is stored before the row has that id: a coordinator that takes over
+    /// earlier finds the inherited row, and does the same.
+    pub(super) fn revoke(&mut self) {
+        if self.row.phase() == TransactionPhase::Open {
+            self.row.fence(false);
+        }
+        self.row.resumable_epoch = None;
+        // The markers of a decided transaction must name the producer id of its records.
+        self.is_revoked = self.row.is_ending();
+        if !self.is_revoked {
+            self.row.revoke_producer_id();
         }
     }
 
@@ -79,7 +100,8 @@ impl Transaction {
                 ErrorCode::InvalidProducerIdMapping
             });
         }
-        if i32::from(claim.epoch) == self.row.epoch { Ok(()) } else { Err(ErrorCode::InvalidProducerEpoch) }
+        let is_current = i32::from(claim.epoch) == self.row.epoch && !self.is_revoked;
+        if is_current { Ok(()) } else { Err(ErrorCode::InvalidProducerEpoch) }
     }
 
     fn is_overdue(&self) -> bool {

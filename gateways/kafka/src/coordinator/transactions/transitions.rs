@@ -123,6 +123,13 @@ impl TransactionRow {
         self.commit_count = 0;
     }
 
+    /// Replaces the producer id of a row without a transaction, so that no epoch of the old one can resume.
+    pub(super) fn revoke_producer_id(&mut self) {
+        // For a staged row, this also has the stage deleted.
+        self.raise_epoch(false);
+        self.replace_producer_id();
+    }
+
     /// Switches from staging to writing directly to partitions. Deleting the stage rejects the writes of
     /// gateways that do not know of the switch yet.
     pub(super) fn end_staging(&mut self) {

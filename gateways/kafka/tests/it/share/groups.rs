@@ -106,6 +106,28 @@ async fn a_backup_has_the_acknowledgements_and_the_counts() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_acknowledgement_from_before_a_restore_settles_no_new_record() {
+    let (fixture, mut client, mut a) = start(0).await;
+    a.fetch().await;
+    let backup: Vec<Bytes> =
+        fixture.native.admin().create_backup().await.unwrap().try_collect().await.unwrap();
+    client.produce(batch(&["lost"])).await.unwrap();
+    assert_eq!(a.fetch().await, [(0, 0, 1)]);
+
+    let (_broker, native) = phalanx_gateway_testkit::start_node().await;
+    native.admin().restore_backup(stream::iter(backup.into_iter().map(Ok))).await.unwrap();
+    let gateway = TestGateway::start(&native, alone(), OpenDirectory);
+    a.client = gateway.connect();
+    assert_eq!(a.ack(0, 0, &[ACCEPT]).await, ErrorCode::ShareSessionNotFound);
+    let offset = gateway.connect().produce(batch(&["new"])).await.unwrap();
+    let mut a = Worker::new(gateway.connect(), "a").await;
+    assert_eq!(a.fetch().await, [(offset, offset, 1)]);
+    assert_eq!(a.ack(0, 0, &[ACCEPT]).await, ErrorCode::None, "it is before the start offset");
+    assert_eq!(a.ack(offset, offset, &[RELEASE]).await, ErrorCode::None);
+    assert_eq!(a.fetch().await, [(offset, offset, 2)]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_added_partition_is_read_from_its_start_even_by_a_group_that_began_at_the_end() {
     let (fixture, mut client, _) = start(1).await;
     configure(&mut client, "share.auto.offset.reset", "latest").await;

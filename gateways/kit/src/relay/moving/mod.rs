@@ -1,4 +1,5 @@
-//! Moves messages to other queues, one call after the other, so that their order is kept.
+//! Moves messages to other queues, one call after the other, so that their order is kept. A send waits for
+//! the messages that earlier transactions have left in an outbox (ADR 0100).
 //!
 //! A mover keeps its leases when a call is rejected, and bisects the call until it has found the offending
 //! message. The protocol decides what happens to that message, and the others proceed.
@@ -22,6 +23,7 @@ use super::{RelayMemory, Source};
 use crate::Features;
 use crate::publish::Halving;
 use batch::{Batch, CALL_BYTES_MAX, CALL_COPIES, MESSAGES_MAX};
+use copies::Cleared;
 pub use copies::{SendReport, send_copies};
 use phalanx_levels::Feature;
 
@@ -42,6 +44,7 @@ pub struct Mover<'a> {
     is_isolating: bool,
     /// A call has failed since the last receive, so a duplicate may be the retry of a copy.
     may_repeat: bool,
+    cleared: Cleared,
 }
 
 /// A message, and what is to replace it.
@@ -109,6 +112,7 @@ impl<'a> Mover<'a> {
             halving: Halving::default(),
             is_isolating: false,
             may_repeat: false,
+            cleared: Cleared::default(),
         })
     }
 
@@ -198,12 +202,13 @@ impl<'a> Mover<'a> {
     }
 
     /// Stores a batch, and also returns whether its messages were acknowledged in the same step.
-    async fn store<T>(&self, batch: Batch<'_, T>) -> Result<(SendReport, bool), Error> {
+    async fn store<T>(&mut self, batch: Batch<'_, T>) -> Result<(SendReport, bool), Error> {
         // After a long pause of this node, another may have sent them, and their ids may be forgotten.
         if let Some(lost) = batch.moves.iter().find(|one| one.delivery.is_lost()) {
             return Ok((Error::LeaseOver { token: lost.delivery.token() }.into(), false));
         }
         if batch.is_atomic {
+            batch.moves.iter().flat_map(|one| &one.copies).for_each(|copy| self.cleared.remove(&copy.queue));
             let may_send = matches!(batch.moves, [only] if only.method == Method::TransactionOrSend);
             match self.commit(batch.moves).await {
                 Ok(()) => return Ok((SendReport::default(), true)),
@@ -212,17 +217,25 @@ impl<'a> Mover<'a> {
                 Err(error) => return Ok((error.into(), false)),
             }
         }
+        let (source, features) = (self.source, self.features);
+        let first = &batch.moves[0];
         let report = match batch.moves {
-            [only] => send_copies(self.source, self.features, &only.delivery, &only.copies).await,
+            [_] => copies::send_each(source, features, &self.cleared, &first.delivery, &first.copies).await,
             several => {
                 let messages = several.iter().map(|one| one.copies[0].message.clone()).collect();
-                let sent = copies::send(self.source, self.features, &several[0].copies[0], messages).await;
+                let sent = copies::send(source, features, &self.cleared, &first.copies[0], messages).await;
                 sent.map_or_else(SendReport::from, |duplicates| SendReport {
                     duplicates,
                     ..SendReport::default()
                 })
             }
         };
+        let namespace = source.client.namespace();
+        for copy in first.copies.iter().filter(|_| report.errors.is_empty()) {
+            if copy.namespace.as_deref().is_none_or(|other| other == namespace) {
+                self.cleared.insert(&copy.queue);
+            }
+        }
         Ok((report, false))
     }
 

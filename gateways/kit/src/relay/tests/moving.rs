@@ -170,3 +170,34 @@ async fn messages_move_once_and_in_order_over_a_new_leader_lost_responses_and_a_
         assert_eq!(take(&client, &format!("{queue}.0")).await, numbers(0..50), "{queue}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_send_does_not_overtake_what_the_transaction_of_an_earlier_relay_has_left_in_the_outbox() {
+    let broker = MemoryBroker::start_with_two_shards().await.unwrap();
+    let client = broker.client().await.unwrap();
+    // While it has one large body, it takes only small ones.
+    let tight = QueueSettings { bytes_max: Some(1_500), body_bytes_max: Some(1_000), ..Default::default() };
+    create(&client, "Send.0", tight).await;
+    create(&client, "Send", QueueSettings { strict: true, ..QueueSettings::default() }).await;
+    let bodies = ["1".repeat(1_000), "2".repeat(1_000), "3".to_owned()];
+    client.send("Send", ["input"]).await.unwrap();
+    let input = client.receiver("Send").receive(1, Duration::ZERO).await.unwrap().remove(0);
+    client.transaction().ack(input).send("Send.0", bodies[..2].to_vec()).commit().await.unwrap();
+
+    let mut relays = relays();
+    relays.start("Send", || TestRelay {
+        client: client.clone(),
+        queue: "Send".to_owned(),
+        targets: vec!["Send.0".to_owned()],
+        method: Method::Send,
+    });
+    client.send("Send", [bodies[2].clone()]).await.unwrap();
+    sleep(10 * SECOND).await;
+    let mut arrived = Vec::new();
+    until(async || {
+        arrived.extend(take(&client, "Send.0").await);
+        arrived.len() >= bodies.len()
+    })
+    .await;
+    assert_eq!(arrived, bodies);
+}

@@ -7,7 +7,7 @@ use crate::call::hashed_id;
 use crate::gateway::State;
 
 /// End of the names of topics in Phalanx. No queue of SQS can have such a name.
-pub(in crate::sns) const TOPIC_SUFFIX: &str = ".topic";
+pub(crate) const TOPIC_SUFFIX: &str = ".topic";
 /// The names of a topic and a subscription together, bytes.
 pub(in crate::sns) const NAMES_BYTES_MAX: usize = 254;
 /// The shortest name of a subscription, characters.

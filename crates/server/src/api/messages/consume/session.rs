@@ -8,7 +8,7 @@ use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use phalanx_proto::v1;
-use phalanx_state_machine::command::{Command, CommandKind, Detach};
+use phalanx_state_machine::command::{Command, CommandKind, Detach, DetachWait};
 use phalanx_state_machine::reply::{Rejection, Reply};
 use tokio::sync::{mpsc, oneshot};
 use tonic::{Status, Streaming};
@@ -109,7 +109,7 @@ impl ConsumeSession {
                 // The send fails if the client has disconnected, and then nobody needs the status.
                 let _ = attached.send(Err(status));
                 if may_be_attached {
-                    self.detach().await;
+                    self.detach(DetachWait::Begin).await;
                 }
                 return;
             }
@@ -120,6 +120,7 @@ impl ConsumeSession {
         let dispatcher_end = stream.end_reason();
         drop(stream);
         let detaches = needs_detach(&end, dispatcher_end);
+        let wait = if end.is_resumed() { DetachWait::Begin } else { DetachWait::None };
         let send_error = async {
             if let Some(error) = self.status_of(end) {
                 // This fails if the client has disconnected.
@@ -129,7 +130,7 @@ impl ConsumeSession {
         };
         let detach_if_needed = async {
             if detaches {
-                self.detach().await;
+                self.detach(wait).await;
                 self.count_kept_leases();
             }
         };
@@ -211,9 +212,9 @@ impl ConsumeSession {
 
     /// Detaches, and retries until that succeeds or the term is over. Messages that are assigned to an
     /// attached consumer without a stream would reach nobody.
-    async fn detach(&self) {
+    async fn detach(&self, wait: DetachWait) {
         loop {
-            let command = detach_command(self.local.uid, &self.attach_request, false);
+            let command = detach_command(self.local.uid, &self.attach_request, false, wait);
             match self.local.replica.batcher.submit(command).await {
                 Ok(_) | Err(WriteError::Stopped { .. } | WriteError::TooLarge { .. }) => return,
                 Err(WriteError::NotLeader { .. }) if self.term_is_over().await => return,
@@ -280,8 +281,14 @@ fn needs_detach(end: &SessionEnd, dispatched: Option<StreamEnd>) -> bool {
 }
 
 /// Builds the `Detach` command. It is `clean` if the client has asked to close.
-pub(super) fn detach_command(uid: u64, attach_request: &AttachRequest, clean: bool) -> Command {
+pub(super) fn detach_command(
+    uid: u64,
+    attach_request: &AttachRequest,
+    clean: bool,
+    wait: DetachWait,
+) -> Command {
     let consumer = attach_request.consumer;
     let incarnation = attach_request.incarnation;
-    Command::from(CommandKind::Detach(Detach { uid, consumer, incarnation, clean, process_gone: false }))
+    let detach = Detach { uid, consumer, incarnation, clean, process_gone: false, wait: wait.into() };
+    Command::from(CommandKind::Detach(detach))
 }

@@ -1,7 +1,9 @@
 //! Checks the indexes of a queue's consumers, for tests. It rebuilds them from the consumers alone, and
 //! compares them with the ones that were maintained incrementally.
 
-use super::{Consumers, attached_key};
+use std::num::NonZeroU64;
+
+use super::{Consumers, WaitIndex, attached_key};
 use crate::ids::Sequence;
 
 impl Consumers {
@@ -23,13 +25,17 @@ impl Consumers {
             if consumer.settle_results.hash_sum != consumer.settle_results.recompute(*number) {
                 return Err(format!("{who}: sum of settle results is wrong"));
             }
-            if consumer.options.exclusive && expected.exclusive.replace(*number).is_some() {
+            if consumer.options.exclusive && expected.exclusive.is_some() {
                 return Err(format!("{who} is the second exclusive one"));
+            }
+            if consumer.options.exclusive {
+                expected.exclusive = NonZeroU64::new(*number);
             }
             if consumer.hold.as_ref().is_some_and(|hold| expected.holder_of(&hold.group).is_some()) {
                 return Err(format!("{who} is the second holder of its group"));
             }
             expected.index_hold(*number, consumer.hold.as_deref());
+            WaitIndex::add(&mut expected.waits, *number, consumer);
             expected.index_claim(consumer.id, None, consumer.claim());
             if consumer.is_open() {
                 expected.open.insert((consumer.serving_order(), consumer.last_token, *number));
@@ -58,6 +64,7 @@ impl Consumers {
             && expected.retired_leases == self.retired_leases
             && expected.selecting == self.selecting
             && expected.holds == self.holds
+            && expected.waits == self.waits
             && *expected.claims == *self.claims
             && *expected.due == *self.due
             && *expected.trials == *self.trials

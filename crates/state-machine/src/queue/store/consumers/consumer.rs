@@ -10,7 +10,7 @@ use crate::ids::{Id128, Sequence, TimestampMs, Token};
 use crate::limits::CONSUMER_BYTES;
 use crate::queue::commands::restarts::Claim;
 use crate::queue::store::messages::Rank;
-use crate::rows::{CreditRow, HoldRow};
+use crate::rows::{CreditRow, HoldRow, WaitRow};
 
 /// How a consumer is connected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -68,6 +68,8 @@ pub(in crate::queue) struct Consumer {
     /// An exclusive lock on one ordering group. With it, the consumer gets only that group's messages.
     pub(in crate::queue) hold: Option<Box<HoldRow>>,
     pub(in crate::queue) credit: Option<Box<CreditRow>>,
+    /// Set while the queue waits for the consumer: see `delivery::presence`.
+    pub(super) wait: Option<Box<WaitRow>>,
     /// How strictly ordering groups constrain the consumer. It never changes while the consumer has leases.
     pub(in crate::queue) group_mode: GroupMode,
     /// Whether the consumer's failed messages go behind those that wait: see `delivery::yields`.
@@ -140,6 +142,7 @@ impl Consumer {
             options: StreamOptions::default(),
             hold: None,
             credit: None,
+            wait: None,
             group_mode: GroupMode::Ordered,
             returns_last: false,
             owned_groups: OwnedGroups::default(),
@@ -356,7 +359,11 @@ impl Consumer {
         let credit = self.credit.as_deref().map_or(0, |CreditRow { limit, used }| {
             digest::words(161, &[number, limit.messages, limit.bytes, used.messages, used.bytes])
         });
+        let wait = self.wait.as_deref().map_or(0, |wait| {
+            digest::words(990, &[number, wait.since_ms, wait.until_ms, u64::from(wait.is_back)])
+        });
         (head
+            ^ wait
             ^ hold
             ^ credit
             ^ selector

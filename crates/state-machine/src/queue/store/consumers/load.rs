@@ -79,6 +79,7 @@ impl Consumers {
             returns_last: row.returns_last,
             hold: row.hold.clone(),
             credit: row.credit.clone(),
+            wait: row.wait.clone(),
             written: true,
             ..Consumer::new(row.id, phase)
         };

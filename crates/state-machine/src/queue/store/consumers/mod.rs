@@ -22,9 +22,11 @@ mod rotation;
 mod rows;
 mod settle_results;
 mod trials;
+mod waits;
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
+use std::num::NonZeroU64;
 
 use crate::command::Attach;
 use crate::ids::{Id128, Sequence, TimestampMs, Token};
@@ -35,6 +37,7 @@ use crate::queue::store::messages::Rank;
 
 pub(in crate::queue) use consumer::{Consumer, ConsumerPhase, StreamOptions};
 pub(in crate::queue) use rotation::Rotation;
+use waits::WaitIndex;
 
 shared_default!(BTreeSet<(TimestampMs, u64)>);
 shared_default!(Vec<(u64, std::ops::Range<u64>)>);
@@ -62,9 +65,11 @@ pub(in crate::queue) struct Consumers {
     reserved_heads: BTreeSet<(Rank, u64)>,
     /// The attached consumers, the highest priority first and the retired ones last.
     attached: BTreeSet<AttachedKey>,
-    /// The exclusive consumer. It blocks others only while it is attached or may reconnect.
-    exclusive: Option<u64>,
+    /// The exclusive consumer. It blocks others only while it is attached or may reconnect. Numbers begin at 1,
+    /// and the saved word keeps a queue within its size class of the allocator.
+    exclusive: Option<NonZeroU64>,
     holds: Option<Box<holds::HoldIndex>>,
+    waits: Option<Box<WaitIndex>>,
     owners: Lazy<owners::GroupOwners>,
     /// The [`Consumer::indexed_claim`] of each consumer that has one, with its id.
     claims: Lazy<BTreeSet<(Claim, Id128)>>,
@@ -117,6 +122,7 @@ impl Consumers {
             attached: BTreeSet::new(),
             exclusive: None,
             holds: None,
+            waits: None,
             owners: Lazy::default(),
             claims: Lazy::default(),
             due: Lazy::default(),
@@ -158,8 +164,8 @@ impl Consumers {
         self.attached.len()
     }
 
-    /// The number of consumers to show in statistics: the attached ones, and polling ones that hold messages
-    /// or recently did. Only the most recently active of those without a stream are examined.
+    /// The number of consumers to show in statistics: the attached and the absent ones, and polling ones that
+    /// hold messages or recently did. Only the most recently active of the polling ones are examined.
     pub(in crate::queue) fn active_count(&self) -> usize {
         const SCANNED_MAX: usize = 256;
         let others = self.due.iter().rev().take(SCANNED_MAX).filter_map(|(_, number)| self.get(*number));
@@ -168,7 +174,8 @@ impl Consumers {
             matches!(one.phase, ConsumerPhase::Unary(_)) && (one.in_flight > 0 || one.window_messages == 0)
         };
         let retired_count = self.attached.iter().rev().take_while(|(is_retired, ..)| *is_retired).count();
-        self.attached.len() - retired_count + others.filter(polls).count()
+        let absent_count = self.absent().filter(|one| !one.attached()).count();
+        self.attached.len() - retired_count + absent_count + others.filter(polls).count()
     }
 
     /// All consumers, in the order of their numbers.
@@ -209,9 +216,10 @@ impl Consumers {
             self.results_expiries.insert((consumer.settle_results.expires_ms, number));
         }
         if consumer.options.exclusive {
-            self.exclusive = Some(number);
+            self.exclusive = NonZeroU64::new(number);
         }
         self.index_hold(number, consumer.hold.as_deref());
+        WaitIndex::add(&mut self.waits, number, &consumer);
         consumer.hash = consumer.item_hash(number);
         self.hash_sum = self.hash_sum.wrapping_add(consumer.hash);
         self.by_id.insert(consumer.id, number);
@@ -263,7 +271,10 @@ impl Consumers {
     /// Marks a consumer as attached, with the parameters of its new stream.
     pub(in crate::queue) fn attach(&mut self, number: u64, attach: &Attach, join_order: u64) {
         self.set_phase(number, ConsumerPhase::Attached);
-        self.set_priority(number, attach.priority, join_order);
+        self.change_rank(number, |consumer| {
+            consumer.priority = attach.priority;
+            consumer.join_order = join_order;
+        });
         self.set_window(number, attach.window_messages, attach.window_bytes);
         let Some(consumer) = self.touch(number) else { return };
         consumer.incarnation = attach.incarnation;
@@ -281,19 +292,22 @@ impl Consumers {
     /// Sets the options of a consumer. If it becomes exclusive, the previous exclusive consumer loses that
     /// option.
     pub(in crate::queue) fn set_options(&mut self, number: u64, options: StreamOptions) {
-        let before = self.exclusive.take_if(|before| options.exclusive || *before == number);
-        if let Some(consumer) = before.and_then(|before| self.touch(before)) {
+        let before = self.exclusive.take_if(|before| options.exclusive || before.get() == number);
+        if let Some(consumer) = before.and_then(|before| self.touch(before.get())) {
             consumer.options.exclusive = false;
         }
-        let Some(consumer) = self.touch(number) else { return };
-        let old_key = attached_key(number, consumer);
-        consumer.options = options;
-        let new_key = attached_key(number, consumer);
-        if self.attached.remove(&old_key) {
-            self.attached.insert(new_key);
-        }
+        self.change_rank(number, |consumer| consumer.options = options);
         if options.exclusive {
-            self.exclusive = Some(number);
+            self.exclusive = NonZeroU64::new(number);
+        }
+    }
+
+    /// Changes what orders a consumer among the attached and the absent ones.
+    fn change_rank(&mut self, number: u64, change: impl FnOnce(&mut Consumer)) {
+        let Some(old_key) = self.get(number).map(|consumer| attached_key(number, consumer)) else { return };
+        self.change_awaited(number, change);
+        if self.attached.remove(&old_key) {
+            self.attached.extend(self.by_number.get(&number).map(|consumer| attached_key(number, consumer)));
         }
     }
 
@@ -304,7 +318,7 @@ impl Consumers {
     }
 
     pub(in crate::queue) fn exclusive(&self) -> Option<&Consumer> {
-        self.get(self.exclusive?)
+        self.get(self.exclusive?.get())
     }
 
     pub(in crate::queue) fn set_window(&mut self, number: u64, window_messages: u32, window_bytes: u64) {
@@ -312,17 +326,6 @@ impl Consumers {
             consumer.window_messages = window_messages.min(WINDOW_MESSAGES_MAX);
             consumer.window_bytes = window_bytes;
         }
-    }
-
-    /// Sets the priority of an attached consumer.
-    fn set_priority(&mut self, number: u64, priority: u32, join_order: u64) {
-        let Some(consumer) = self.touch(number) else { return };
-        let before = attached_key(number, consumer);
-        consumer.priority = priority;
-        consumer.join_order = join_order;
-        let after = attached_key(number, consumer);
-        self.attached.remove(&before);
-        self.attached.insert(after);
     }
 
     /// Reserves the next message of a group for the consumer that holds the group.
@@ -350,6 +353,7 @@ impl Consumers {
         let Some(consumer) = self.by_number.remove(&number) else { return };
         assert!(consumer.in_flight == 0 && consumer.reserved.is_empty(), "a removed consumer has no leases");
         self.by_id.remove(&consumer.id);
+        WaitIndex::remove(&mut self.waits, number, &consumer);
         self.index_claim(consumer.id, consumer.indexed_claim, None);
         self.unary_leases -= u64::from(consumer.counted_unary_leases);
         self.retired_leases -= u64::from(consumer.counted_retired_leases);
@@ -358,7 +362,7 @@ impl Consumers {
         if consumer.settle_results.expires_ms != 0 {
             self.results_expiries.remove(&(consumer.settle_results.expires_ms, number));
         }
-        self.exclusive.take_if(|exclusive| *exclusive == number);
+        self.exclusive.take_if(|exclusive| exclusive.get() == number);
         self.hash_sum = self.hash_sum.wrapping_sub(consumer.hash);
         match consumer.due_ms() {
             Some(due) => _ = self.due.remove(&(due, number)),
@@ -426,12 +430,17 @@ impl Consumers {
         }
     }
 
-    /// The consumer that should get an unreserved message of this size.
+    /// The consumer that should get an unreserved message of this size. `None` also while an absent consumer
+    /// has a higher priority.
     pub(in crate::queue) fn pick(&self, payload_bytes: u32) -> Option<u64> {
         let has_room = |number: &u64| {
             self.by_number.get(number).is_some_and(|consumer| consumer.has_room(payload_bytes))
         };
-        self.open.iter().map(|(_, _, number)| *number).find(has_room)
+        self.open
+            .iter()
+            .map(|(_, _, number)| *number)
+            .find(has_room)
+            .filter(|number| !self.is_outranked(*number))
     }
 
     /// Whether any consumer could get a message. Consumers with a hold are never in `open`, so both indexes

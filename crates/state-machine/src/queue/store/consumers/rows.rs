@@ -82,6 +82,7 @@ impl Consumer {
             owned_groups: self.owned_groups.key_hashes.iter().copied().collect(),
             hold: self.hold.clone(),
             credit: self.credit.clone(),
+            wait: self.wait.clone(),
         }
     }
 }

@@ -116,6 +116,10 @@ impl Expiries {
 }
 
 impl Messages {
+    pub(in crate::queue) fn has_expiries(&self) -> bool {
+        !self.table.expiries.is_empty()
+    }
+
     /// Replaces the expiry of a message that has one. With `None`, the message never expires.
     pub(in crate::queue) fn replace_expiry(&mut self, sequence: Sequence, expires_ms: Option<TimestampMs>) {
         if self.expires_ms(sequence).is_none() {

@@ -24,11 +24,10 @@ pub(in crate::queue) struct LaterLease {
 }
 
 impl Messages {
-    /// Skips the rest of the current epoch of tokens and the whole next one, after the promotion of a
-    /// standby.
-    pub(in crate::queue) fn skip_token_epoch(&mut self) {
-        use crate::promotion::TOKENS_PER_EPOCH;
-        self.leases.next_token = (self.leases.next_token / TOKENS_PER_EPOCH + 2) * TOKENS_PER_EPOCH;
+    /// Skips the rest of the current epoch of tokens, the whole next one, and `count` more tokens.
+    pub(in crate::queue) fn skip_tokens(&mut self, count: u64) {
+        use crate::history_gap::TOKENS_PER_EPOCH;
+        self.leases.next_token = (self.leases.next_token / TOKENS_PER_EPOCH + 2) * TOKENS_PER_EPOCH + count;
     }
 
     /// Removes a lease from the table and from its consumer. The caller must change the message's state.

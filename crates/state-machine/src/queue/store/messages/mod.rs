@@ -267,6 +267,11 @@ impl Messages {
         self.table.rounds.reached_rows()
     }
 
+    /// Leaves sequences of a queue or topic unused.
+    pub(in crate::queue) fn skip_sequences(&mut self, count: u64) {
+        self.next_sequence += count;
+    }
+
     /// Moves the cursor of a subscription, and returns its previous position.
     pub(in crate::queue) fn move_cursor(&mut self, to: Sequence) -> Sequence {
         std::mem::replace(&mut self.next_sequence, to)

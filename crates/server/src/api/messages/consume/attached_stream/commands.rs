@@ -5,7 +5,7 @@
 //! the stream, in that order. All but the grant go through the log.
 
 use phalanx_proto::v1;
-use phalanx_state_machine::command::{CommandKind, Credit, SetCredit, SetWindow};
+use phalanx_state_machine::command::{CommandKind, Credit, DetachWait, SetCredit, SetWindow};
 use phalanx_state_machine::reply::Reply;
 use tonic::Status;
 
@@ -96,7 +96,7 @@ impl AttachedStream<'_> {
             self.pipeline.push(
                 StreamCommand::Detach,
                 Urgency::Now,
-                detach_command(self.local.uid, self.attach_request, true),
+                detach_command(self.local.uid, self.attach_request, true, DetachWait::None),
             );
         }
         Ok(())

@@ -18,7 +18,7 @@ use futures::FutureExt as _;
 use futures::future::{BoxFuture, OptionFuture};
 use phalanx_canary::Canary;
 use phalanx_proto::v1;
-use phalanx_state_machine::command::{SettleAction, SettleItem, TokenRange};
+use phalanx_state_machine::command::{DetachWait, SettleAction, SettleItem, TokenRange};
 use phalanx_state_machine::ids::Token;
 use phalanx_state_machine::reply::Reply;
 use tonic::{Status, Streaming};
@@ -292,7 +292,8 @@ impl<'a> AttachedStream<'a> {
         let local = self.local;
         let attach_request = self.attach_request;
         let detached = async {
-            let reply = local.replica.batcher.submit(detach_command(local.uid, attach_request, false)).await;
+            let detach = detach_command(local.uid, attach_request, false, DetachWait::Begin);
+            let reply = local.replica.batcher.submit(detach).await;
             if !matches!(reply, Ok(Reply::Done)) {
                 local.replica.wait_for_logged_entries().await;
             }

@@ -49,7 +49,7 @@ class DifferentialTest {
     @Test
     void fixedProgramsHaveTheSameOutcomes() throws Exception {
         var programs = new TreeMap<String, List<Step>>();
-        try (var files = Files.walk(Options.REPLAY)) {
+        try (var files = Files.walk(Options.REPLAY, 1)) {
             for (var file : files.filter(Files::isRegularFile).toList()) {
                 programs.put(file.getFileName().toString(), Step.parseAll(Files.readString(file)));
             }

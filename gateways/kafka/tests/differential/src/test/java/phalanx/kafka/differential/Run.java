@@ -23,7 +23,10 @@ final class Run {
     private final Members members;
 
     Run(Clients clients) {
-        var prefix = "run" + COUNT.incrementAndGet() + "-";
+        this(clients, "run" + COUNT.incrementAndGet() + "-");
+    }
+
+    Run(Clients clients, String prefix) {
         var notation = new Notation();
         topics = new Topics(clients.admin, prefix);
         partitions = new Partitions(clients, topics, notation);

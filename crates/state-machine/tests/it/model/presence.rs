@@ -1,0 +1,123 @@
+//! The wait for consumers whose streams a new term has ended.
+
+use phalanx_state_machine::command::{CommandKind, Overflow};
+use phalanx_state_machine::ids::Id128;
+use phalanx_state_machine::limits::{CATCH_UP_MS, LATE_SENDS_MS, PRESENCE_WAIT_MS};
+use phalanx_state_machine::reply::Reply;
+
+use super::queue::{Check, Consumer, Queue, Stream};
+use super::time::Effects;
+
+#[derive(Clone, Copy, Debug)]
+pub struct Wait {
+    pub since_ms: u64,
+    pub until_ms: u64,
+    pub is_back: bool,
+}
+
+impl Consumer {
+    /// Its stream ends at `now_ms`, and its grace period at `grace_end_ms`.
+    pub fn begin_wait(&mut self, now_ms: u64, grace_end_ms: u64) {
+        let since_ms = self.wait.map_or(now_ms, |wait| wait.since_ms.max(now_ms - PRESENCE_WAIT_MS));
+        let until_ms = grace_end_ms.min(now_ms + PRESENCE_WAIT_MS);
+        self.wait = Some(Wait { since_ms, until_ms, is_back: false });
+    }
+
+    pub fn is_absent(&self) -> bool {
+        self.wait.is_some_and(|wait| !wait.is_back)
+    }
+}
+
+impl Queue {
+    pub fn waits(&self) -> impl Iterator<Item = Wait> {
+        self.consumers.iter().filter_map(|consumer| consumer.wait)
+    }
+
+    pub fn has_waits(&self) -> bool {
+        self.waits().next().is_some()
+    }
+
+    /// The time up to which messages expire.
+    pub fn expiry_clock_ms(&self, now_ms: u64) -> u64 {
+        self.waits().map(|wait| wait.since_ms).fold(now_ms, u64::min)
+    }
+
+    /// How many ready messages the absent consumers have room for.
+    pub fn room_of_absent(&self) -> usize {
+        let mut absent: Vec<&Consumer> = self.consumers.iter().filter(|one| one.is_absent()).collect();
+        absent.sort_by_key(|one| (-one.priority, one.joined));
+        absent.truncate(if self.settings.single_active { 1 } else { usize::MAX });
+        let room =
+            |one: &Consumer| (one.window_messages as usize).saturating_sub(self.in_flight(one.id).len());
+        absent.into_iter().map(room).sum()
+    }
+
+    pub fn end_due_waits(&mut self, now_ms: u64, effects: &mut Effects) -> Check {
+        self.end_waits(now_ms, effects, |one| one.wait.is_some_and(|wait| wait.until_ms <= now_ms))
+    }
+
+    /// What a command means for the wait for its consumer.
+    pub fn review_wait(
+        &mut self,
+        now_ms: u64,
+        kind: &CommandKind,
+        reply: &Reply,
+        effects: &mut Effects,
+    ) -> Check {
+        let is_back = |id| self.consumer(id).and_then(|one| one.wait).is_some_and(|wait| wait.is_back);
+        match (kind, reply) {
+            (CommandKind::Attach(attach), Reply::Attached { .. }) => {
+                self.catch_up(now_ms, attach.consumer, effects)
+            }
+            (CommandKind::Settle(settle), Reply::Settled { .. }) if is_back(settle.consumer) => {
+                self.catch_up(now_ms, settle.consumer, effects)
+            }
+            // A consumer that was back has detached or retired.
+            _ => self.end_waits(now_ms, effects, |one| {
+                one.wait.is_some_and(|wait| wait.is_back) && (one.stream != Stream::Attached || one.retired)
+            }),
+        }
+    }
+
+    fn catch_up(&mut self, now_ms: u64, id: Id128, effects: &mut Effects) -> Check {
+        let Some(wait) = self.consumer_mut(id).wait else { return Ok(()) };
+        self.consumer_mut(id).wait = Some(Wait { is_back: true, ..wait });
+        self.assign(now_ms, effects)?;
+        let is_at_stake = self.messages.iter().any(|message| message.has_expired(now_ms))
+            || self.exceeds_ready_max()
+            || self.oldest_beyond_size().is_some();
+        let is_full = self.consumer(id).is_some_and(|one| !self.has_room(one, 0));
+        let mut until_ms = if wait.is_back { wait.until_ms } else { now_ms };
+        if is_full && is_at_stake {
+            until_ms = until_ms.max(now_ms + CATCH_UP_MS);
+        } else if !is_full && !wait.is_back && self.drops_bursts() {
+            until_ms = now_ms + LATE_SENDS_MS;
+        }
+        let until_ms = until_ms.min(wait.since_ms + PRESENCE_WAIT_MS);
+        let goes_on = until_ms > now_ms && self.consumer(id).is_some_and(|one| !one.retired);
+        self.consumer_mut(id).wait = goes_on.then_some(Wait { until_ms, is_back: true, ..wait });
+        Ok(())
+    }
+
+    fn drops_bursts(&self) -> bool {
+        let settings = &self.settings;
+        let has_limit = settings.length_max > 0
+            || settings.bytes_max > 0
+            || settings.ready_max > 0
+            || settings.ready_max_zero;
+        (1..=PRESENCE_WAIT_MS).contains(&settings.ttl_ms)
+            || (has_limit && settings.overflow() != Overflow::Reject)
+    }
+
+    fn end_waits(&mut self, now_ms: u64, effects: &mut Effects, ends: impl Fn(&Consumer) -> bool) -> Check {
+        if !self.consumers.iter().any(&ends) {
+            return Ok(());
+        }
+        for consumer in self.consumers.iter_mut().filter(|one| ends(one)) {
+            consumer.wait = consumer.wait.map(|wait| Wait { is_back: true, ..wait });
+        }
+        self.assign(now_ms, effects)?;
+        self.consumers.iter_mut().filter(|one| ends(one)).for_each(|one| one.wait = None);
+        Ok(())
+    }
+}

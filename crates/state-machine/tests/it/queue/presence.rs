@@ -1,0 +1,191 @@
+//! A consumer whose stream the cluster has ended is present until it is back, or the wait for it is over.
+
+use phalanx_levels::Feature;
+use phalanx_state_machine::command::{
+    Attach, CommandKind, Credit, Detach, DetachWait, HandOver, HandOverStep, Overflow, QueueSettings, Send,
+    SetCredit,
+};
+use phalanx_state_machine::ids::Id128;
+use phalanx_state_machine::limits::{CATCH_UP_MS, LATE_SENDS_MS, PRESENCE_WAIT_MS};
+use phalanx_state_machine::machine::NodeProcess;
+use phalanx_state_machine::reply::Reply;
+
+use super::scenario::{Scenario, UID, id, message};
+
+/// The settings under which a queue drops what no consumer has room for.
+fn lossy_settings() -> [QueueSettings; 3] {
+    let evicting = QueueSettings { overflow: Overflow::DropOldest.into(), ..QueueSettings::default() };
+    [
+        QueueSettings { ttl_ms: 1, ..QueueSettings::default() },
+        QueueSettings { ready_max: 1, ..evicting.clone() },
+        QueueSettings { length_max: 1, ..evicting },
+    ]
+}
+
+fn stream(consumer: Id128, incarnation: u64) -> Attach {
+    Attach { consumer, incarnation, window_messages: 8, window_bytes: 1 << 20, ..Attach::default() }
+}
+
+fn hand_over(step: HandOverStep) -> CommandKind {
+    CommandKind::HandOver(HandOver { uid: UID, migration_id: 100, step: step.into(), ..HandOver::default() })
+}
+
+/// A queue with a consumer whose stream a new term has ended at 10, and with two messages from after that.
+fn interrupted(settings: QueueSettings) -> Scenario {
+    let mut queue = Scenario::with(settings);
+    queue.at(0).attach("ann", 1, 8);
+    queue.at(10).term(2);
+    queue.at(20).send(&["a", "b"]);
+    queue
+}
+
+#[test]
+fn nothing_expires_or_is_evicted_until_the_consumer_is_back() {
+    for settings in lossy_settings() {
+        let mut queue = interrupted(settings);
+        queue.restart();
+        let (_, got) = queue.at(9 + PRESENCE_WAIT_MS).attach_as(stream(id("ann"), 2));
+        assert!(got.0.iter().all(|delivery| delivery.attempt == 1 && delivery.redelivery.is_none()));
+        got.expect(&["a", "b"]);
+    }
+}
+
+#[test]
+fn the_rules_apply_again_when_the_wait_is_over() {
+    for (settings, kept) in lossy_settings().into_iter().zip([0, 1, 1]) {
+        let mut queue = interrupted(settings);
+        assert_eq!(queue.machine.next_due_ms(), Some(10 + PRESENCE_WAIT_MS));
+        queue.at(10 + PRESENCE_WAIT_MS).tick();
+        assert_eq!(queue.info().ready_count, kept);
+    }
+}
+
+#[test]
+fn only_a_stream_that_the_cluster_has_ended_is_waited_for_and_only_at_the_level() {
+    let level = Feature::Presence.level();
+    for (level, wait, kept) in
+        [(level, DetachWait::Begin, 1), (level, DetachWait::None, 0), (level - 1, DetachWait::Begin, 0)]
+    {
+        let mut queue = Scenario::at_level(level, QueueSettings::default()).ttl_ms(1);
+        queue.at(0).attach("ann", 1, 8);
+        let detach =
+            Detach { uid: UID, consumer: id("ann"), incarnation: 1, wait: wait.into(), ..Detach::default() };
+        queue.at(10).apply(CommandKind::Detach(detach));
+        queue.at(20).send(&["a"]);
+        queue.at(30).tick();
+        assert_eq!(queue.info().ready_count, kept);
+    }
+}
+
+#[test]
+fn the_wait_begins_anew_when_a_closed_queue_opens() {
+    let mut queue = Scenario::with(QueueSettings { expires_ms: 5, ..QueueSettings::default() }).ttl_ms(1);
+    queue.at(0).attach("ann", 1, 8);
+    assert_eq!(queue.at(10).apply(hand_over(HandOverStep::Close)), Reply::Done);
+    assert_eq!(queue.at(60_000).apply(hand_over(HandOverStep::Reopen)), Reply::Done);
+    queue.at(60_001).send(&["a"]);
+    queue.at(61_000).attach("ann", 2, 8).expect(&["a"]);
+}
+
+#[test]
+fn a_stream_with_credit_is_back_when_it_has_named_its_credit() {
+    for settings in lossy_settings() {
+        let mut queue = interrupted(settings);
+        let credit = |messages| Credit { messages, bytes: u64::MAX };
+        queue.at(30).attach_as(Attach { credit: Some(credit(0)), ..stream(id("ann"), 2) }).1.expect_empty();
+        let set =
+            SetCredit { uid: UID, consumer: id("ann"), incarnation: 2, credit: credit(5), drain: false };
+        queue.at(1_000).apply(CommandKind::SetCredit(set));
+        queue.delivered("ann").expect(&["a", "b"]);
+    }
+}
+
+#[test]
+fn a_small_window_gets_what_has_waited_for_as_long_as_it_keeps_settling() {
+    let mut queue = interrupted(QueueSettings { ttl_ms: 1, ..QueueSettings::default() });
+    queue.at(20).send(&["c"]);
+    let first = queue.at(100).attach("ann", 2, 1).expect(&["a"]);
+    queue.at(99 + CATCH_UP_MS).ack("ann", &first);
+    let second = queue.delivered("ann").expect(&["b"]);
+    queue.at(99 + 2 * CATCH_UP_MS).ack("ann", &second);
+    queue.delivered("ann").expect_empty();
+    assert_eq!(queue.info().expired_total, 1);
+}
+
+#[test]
+fn a_burst_that_arrives_just_after_the_consumer_is_kept_too_but_not_a_later_one() {
+    for settings in lossy_settings() {
+        for (delay_ms, is_kept) in [(LATE_SENDS_MS - 100, true), (LATE_SENDS_MS, false)] {
+            let mut queue = Scenario::with(settings.clone());
+            queue.at(0).attach("ann", 1, 1);
+            queue.at(10).term(2);
+            queue.at(20).attach("ann", 2, 1).expect_empty();
+            queue.at(20 + delay_ms).send(&["a", "b", "c"]);
+            queue.at(70 + delay_ms).tick();
+            assert_eq!(queue.info().ready_count == 2, is_kept, "{delay_ms} ms, {settings:?}");
+        }
+    }
+}
+
+#[test]
+fn a_message_that_had_expired_before_the_wait_is_not_delivered() {
+    let mut queue = Scenario::new().ttl_ms(5);
+    let nothing = Attach { window_messages: 0, ..stream(id("ann"), 1) };
+    queue.at(0).attach_as(nothing);
+    queue.at(1).send(&["a"]);
+    queue.at(10).term(2);
+    queue.at(11).attach("ann", 2, 8).expect_empty();
+}
+
+#[test]
+fn a_full_queue_takes_as_many_more_sends_as_the_absent_consumer_has_room_for() {
+    let by_count = QueueSettings { ready_max: 1, ..QueueSettings::default() };
+    let mut queue = Scenario::with(by_count);
+    queue.at(0).attach("ann", 1, 2);
+    queue.at(10).term(2);
+    let mut send = || queue.at(20).try_send(Send { messages: vec![message("a")], ..Send::default() }).is_ok();
+    assert_eq!([send(), send(), send(), send()], [true, true, true, false]);
+}
+
+#[test]
+fn the_active_or_higher_consumer_keeps_its_messages_whichever_is_back_first() {
+    let single = QueueSettings { single_active: true, resume_ms: 10_000, ..QueueSettings::default() };
+    for (settings, priority) in [(single, 0), (QueueSettings::default(), 5)] {
+        for is_gone in [false, true] {
+            let mut queue = Scenario::with(settings.clone()).ttl_ms(1);
+            queue.at(0).attach_as(Attach { priority, ..stream(id("ann"), 1) });
+            queue.at(1).attach("bob", 1, 8);
+            queue.at(10).term(2);
+            queue.at(20).send(&["a", "b"]);
+            queue.at(30).attach("bob", 2, 8).expect_empty();
+            if is_gone {
+                queue.at(10 + PRESENCE_WAIT_MS).tick();
+            } else {
+                queue.at(3_000).attach_as(Attach { priority, ..stream(id("ann"), 2) });
+            }
+            queue.delivered(if is_gone { "bob" } else { "ann" }).expect(&["a", "b"]);
+        }
+    }
+}
+
+#[test]
+fn an_absent_consumer_holds_up_none_of_its_own_priority() {
+    let mut queue = interrupted(QueueSettings::default());
+    queue.at(30).attach("bob", 1, 8).expect(&["a", "b"]);
+}
+
+#[test]
+fn a_consumer_of_a_process_is_listed_until_the_leader_gives_up_on_that_process() {
+    let of_node = |node: u128| Id128::from_bytes(((0xf9c0_6e5d << 96) | (node << 80) | 1).to_be_bytes());
+    let give_up = |node| CommandKind::Detach(NodeProcess::of(of_node(node)).unwrap().end_waits(UID));
+    let mut queue = Scenario::new();
+    queue.at(0).attach_as(stream(of_node(2), 1));
+    queue.at(1).send(&["a"]);
+    queue.at(10).term(2);
+    queue.at(11).apply(give_up(3));
+    assert!(queue.machine.awaits_process(UID) && queue.info().consumers[0].is_attached);
+    assert_eq!(queue.machine.awaited_processes().len(), 1);
+    queue.at(12).apply(give_up(2));
+    assert!(!queue.machine.awaits_process(UID) && !queue.info().consumers[0].is_attached);
+    assert_eq!(queue.info().leased_count, 1);
+}
