@@ -40,7 +40,7 @@ UNUSED_S_MAX = 2 * WEEK_S
 #: Time that apt waits for another package manager, seconds.
 APT_LOCK_S = 600
 PIP = ["-m", "pip", "--quiet", "--disable-pip-version-check"]
-MAVEN_DEPENDENCY_PLUGIN = "org.apache.maven.plugins:maven-dependency-plugin:3.8.1"
+MAVEN_DEPENDENCY_PLUGIN = "org.apache.maven.plugins:maven-dependency-plugin:3.11.0"
 #: A Maven project that has nothing but dependencies.
 POM = (
     "<project><modelVersion>4.0.0</modelVersion><groupId>phalanx</groupId><artifactId>jars</artifactId>"

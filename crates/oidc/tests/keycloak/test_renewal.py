@@ -16,13 +16,13 @@ from proton.utils import LinkDetached
 GROUPS = ["kept", "lost", "gained"]
 #: Clients renew after four fifths of this at the latest, and the rest must be enough on a busy machine.
 LIFETIME_S = 60
-JACKSON = "com.fasterxml.jackson.core:jackson-databind:2.19.2"
-JOSE = "org.bitbucket.b_c:jose4j:0.9.6"
+JACKSON = "com.fasterxml.jackson.core:jackson-databind:2.23.1"
+JOSE = "org.bitbucket.b_c:jose4j:0.9.7"
 #: The program, the libraries and the ending of the names, by gateway.
 JAVA_CLIENTS = {
     "kafka": ("KafkaSender", ["org.apache.kafka:kafka-clients:4.4.0", JACKSON, JOSE], "-log"),
     "amqp": ("Amqp091Sender", ["com.rabbitmq:amqp-client:5.39.0", JACKSON], ""),
-    "amqp10": ("Amqp10Sender", ["com.rabbitmq.client:amqp-client:1.5.0", "com.google.code.gson:gson:2.13.1"], ""),
+    "amqp10": ("Amqp10Sender", ["com.rabbitmq.client:amqp-client:1.7.0", "com.google.code.gson:gson:2.15.0"], ""),
 }
 
 

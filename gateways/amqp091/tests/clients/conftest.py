@@ -16,4 +16,4 @@ def pytest_configure(config):
 @pytest.fixture(scope="session")
 def nodejs():
     """The command that runs a program with amqplib."""
-    return ["env", f"NODE_PATH={install.npm('amqplib@2.4.4') / 'node_modules'}", "node"]
+    return ["env", f"NODE_PATH={install.npm('amqplib@2.4.6') / 'node_modules'}", "node"]

@@ -9,9 +9,9 @@ from phalanx_harness import TIMEOUT_S, install
 JAVA = ["java", "-Xmx1g", "-Xmn400m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]
 ARTIFACTS = [
     *install.ARTEMIS,
-    "org.apache.qpid:qpid-jms-client:2.10.0",
-    "com.google.code.gson:gson:2.13.2",
-    "org.slf4j:slf4j-nop:2.0.17",
+    "org.apache.qpid:qpid-jms-client:2.11.0",
+    "com.google.code.gson:gson:2.15.0",
+    "org.slf4j:slf4j-nop:2.0.20",
 ]
 
 

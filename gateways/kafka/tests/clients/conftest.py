@@ -28,7 +28,7 @@ def openssl():
 @pytest.fixture(scope="session")
 def node_packages():
     """Lets `node` find the clients for JavaScript."""
-    packages = install.npm("kafkajs@2.2.4", "@platformatic/kafka@1.35.0")
+    packages = install.npm("kafkajs@2.2.4", "@platformatic/kafka@2.20.0")
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("NODE_PATH", str(packages / "node_modules"))
         yield
@@ -37,7 +37,7 @@ def node_packages():
 @pytest.fixture(scope="session")
 def connect_jars():
     """The folder with Kafka Connect and its connectors for files."""
-    connect = [f"org.apache.kafka:connect-{part}:4.3.1" for part in ["runtime", "file"]]
+    connect = [f"org.apache.kafka:connect-{part}:4.4.0" for part in ["runtime", "file"]]
     # Kafka's archive has these, but Connect's pom leaves the logger to its user.
-    log4j = [f"org.apache.logging.log4j:log4j-{part}:2.25.3" for part in ["core", "slf4j-impl"]]
+    log4j = [f"org.apache.logging.log4j:log4j-{part}:2.26.1" for part in ["core", "slf4j-impl"]]
     return install.maven(*connect, *log4j)

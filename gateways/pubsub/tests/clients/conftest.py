@@ -7,7 +7,7 @@ from phalanx_harness import install
 @pytest.fixture(scope="session")
 def node_packages():
     """Lets `node` find Google's client."""
-    packages = install.npm("@google-cloud/pubsub@5.3.1")
+    packages = install.npm("@google-cloud/pubsub@6.5.4")
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("NODE_PATH", str(packages / "node_modules"))
         yield

@@ -16,4 +16,4 @@ def pytest_addoption(parser):
 @pytest.fixture(scope="session")
 def nodejs():
     """The command that runs a program with @azure/service-bus."""
-    return ["env", f"NODE_PATH={install.npm('@azure/service-bus@7.9.5') / 'node_modules'}", "node"]
+    return ["env", f"NODE_PATH={install.npm('@azure/service-bus@7.10.0') / 'node_modules'}", "node"]
