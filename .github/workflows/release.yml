@@ -23,6 +23,9 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
+      - uses: actions/setup-python@v6
+        with:
+          python-version-file: .python-version
       - name: Install tools
         run: |
           rustup toolchain install
@@ -61,6 +64,9 @@ jobs:
           persist-credentials: false
           # Cargo cannot fetch from a shallow clone.
           fetch-depth: 0
+      - uses: actions/setup-python@v6
+        with:
+          python-version-file: .python-version
       - run: rustup toolchain install
       - run: cargo package --locked -p phalanx-levels -p phalanx-proto -p phalanx-client
       - run: deploy/package/try-source

@@ -3,10 +3,11 @@
 
 With ``--check`` it only checks that they are up to date.
 
-The classes are in the repository, so that ``pip install`` needs no compiler. The compiler is an old version
-on purpose: protobuf reads code that an older compiler generated, and refuses code from a newer one.
+The classes are in the repository, so that ``pip install`` needs no compiler. The compiler is the oldest
+that has a build for Python 3.14: protobuf reads code that an older compiler generated, and refuses code from a
+newer one.
 
-pip install grpcio-tools==1.62.3 'setuptools<81' && python generate.py
+pip install grpcio-tools==1.75.1 && python generate.py
 """
 
 import filecmp

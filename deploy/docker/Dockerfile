@@ -8,6 +8,10 @@
 # Its commit in `--version`:         docker build --build-arg PHALANX_BUILD=$(git rev-parse --short=8 HEAD) ...
 ARG BUILD_IMAGE=rust:1.95-slim-bookworm
 ARG BASE_IMAGE=debian:bookworm-slim
+# Only the training for PGO runs Python, and that of Debian 12 is too old for it.
+ARG PYTHON_IMAGE=python:3.14-slim-bookworm
+
+FROM ${PYTHON_IMAGE} AS python
 
 FROM ${BUILD_IMAGE} AS build
 ARG PGO=false
@@ -15,9 +19,11 @@ ARG PHALANX_BUILD
 WORKDIR /source
 COPY . .
 RUN --mount=type=cache,target=/usr/local/cargo/registry --mount=type=cache,target=/source/target \
+    --mount=from=python,source=/usr/local,target=/python \
     case $PGO in \
       true) binary=target/pgo/phalanx && rustup component add llvm-tools \
-        && apt-get update && apt-get install --yes --no-install-recommends python3-dev python3-venv \
+        && apt-get update && apt-get install --yes --no-install-recommends libexpat1 libffi8 libsqlite3-0 \
+        && cp --archive /python/. /usr/local && ldconfig \
         && deploy/pgo/build ;; \
       false) binary=target/release/phalanx && cargo build --locked --release -p phalanx-cli ;; \
       *) echo "PGO must be true or false" >&2 && exit 2 ;; \

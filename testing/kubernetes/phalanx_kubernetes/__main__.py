@@ -20,7 +20,17 @@ from .cluster.lifetime import run_inside, running
 from .plan import Plan
 from .scenarios import FORMS, SCENARIOS
 
-CLIENT_PACKAGES = ("python=3.11", "grpcio", "protobuf", "pika", "python-confluent-kafka", "moto")
+#: The pods get conda's Python, because all its files are in one folder that they can mount.
+CLIENT_PYTHON = "python=3.14"
+CLIENT_PACKAGES = (
+    "grpcio==1.86.1",
+    "protobuf==7.37.1",
+    "pika==1.5.2",
+    "confluent-kafka==2.16.2",
+    "moto[s3]==5.2.7",
+    "flask",
+    "flask-cors",
+)
 
 
 def positive(text: str) -> int:
@@ -63,12 +73,22 @@ def parse() -> argparse.Namespace:
     return parser.parse_args()
 
 
+def install_clients() -> Path:
+    python = install.conda(CLIENT_PYTHON) / "bin/python"
+
+    def fill(installation: install.Installation) -> None:
+        installation.run(python, "-m", "venv", ".")
+        installation.run("bin/python", *install.PIP, "install", *CLIENT_PACKAGES)
+
+    return install.kept("pod-clients", [str(python), CLIENT_PACKAGES], fill)
+
+
 def prepare(arguments: argparse.Namespace, work: Path) -> Plan:
     """Gets all that the scenarios need, because inside there is no network."""
     names = list(dict.fromkeys(name for word in arguments.scenarios for name in FORMS.get(word, [word])))
     released_binary = ""
     try:
-        clients = install.conda(*CLIENT_PACKAGES)
+        clients = install_clients()
         if "upgrade" in names:
             released = ROOT / ".ci/released"
             released_binary = subprocess.check_output([released, "binaries"], text=True).splitlines()[-1]

@@ -115,6 +115,8 @@ class Traffic:
         # The image is empty: Python and its libraries come from the host.
         site = self._site
         shared = {ROOT, site.folder, *map(Path, ["/lib", "/lib64", site.plan.source, site.plan.clients])}
+        # A virtual environment only links to its interpreter.
+        shared.add(Path(site.plan.clients, "bin/python").resolve().parents[1])
         paths = {f"host-{number}": path for number, path in enumerate(shared) if path.exists()}
         container: Resource = {
             "name": "client",
