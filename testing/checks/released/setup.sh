@@ -20,6 +20,9 @@ all_clients() {
     "$(pinned servicebus azure-servicebus)" "$(pinned servicebus python-qpid-proton)"
 }
 
+# The releases pinned kaskade 4.0.5, which refuses Python 3.14. The other versions are theirs.
+kafka_clients() { packages confluent-kafka==2.16.2 kafka-python==3.0.13 kaskade==4.0.7; }
+
 # The releases took Kafka's Java client from this wheel.
 kafka_tools() {
   "$INSTALL" debian kcat openssl

@@ -65,4 +65,5 @@ def extracted(release: str, purpose: str = "source") -> Path:
     def fill(installation: install.Installation) -> None:
         installation.run(ROOT / ".ci/released", "source", installation.folder, release)
 
-    return install.kept(f"release-{purpose}", release, fill)
+    # The folder gets today's toolchain file, so it is extracted again when that changes.
+    return install.kept(f"release-{purpose}", [release, (ROOT / "rust-toolchain.toml").read_text()], fill)
