@@ -31,10 +31,10 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 75
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
-      - uses: actions/setup-python@v6
+      - uses: actions/setup-python@v7
         with:
           python-version-file: .python-version
       - run: rustup toolchain install
@@ -47,18 +47,34 @@ jobs:
     env:
       LEVEL: ${{ inputs.level || (github.event.schedule == '17 12 * * 6' && 'release' || 'night') }}
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
           # Old releases are built from the history, and cargo cannot install from a shallow clone.
           fetch-depth: 0
-      - uses: actions/setup-python@v6
+      - uses: actions/setup-python@v7
         with:
           python-version-file: .python-version
-      - uses: actions/setup-go@v6
+      - uses: actions/setup-go@v7
         with:
-          go-version-file: gateways/kafka/tests/go/go.mod
+          go-version: "1.27"
           cache: false
+      - uses: actions/setup-java@v6
+        with:
+          distribution: temurin
+          java-version: "25"
+      - uses: actions/setup-node@v7
+        with:
+          node-version: "26"
+      # The runner has an older Maven, which fetches this one.
+      - name: Install Maven
+        working-directory: ${{ runner.temp }}
+        env:
+          VERSION: 3.10.3
+        run: |
+          mvn --batch-mode --quiet --strict-checksums dependency:unpack -DoutputDirectory=. \
+            -DmarkersDirectory=. "-Dartifact=org.apache.maven:apache-maven:$VERSION:tar.gz:bin"
+          echo "$PWD/apache-maven-$VERSION/bin" >> "$GITHUB_PATH"
       - uses: mamba-org/setup-micromamba@v2
       - uses: google-github-actions/setup-gcloud@v3
         with:
@@ -78,7 +94,7 @@ jobs:
           sudo --preserve-env env "PATH=$PATH" .ci/run "${words[@]}"
       - name: Keep the programs that differ
         if: failure()
-        uses: actions/upload-artifact@v6
+        uses: actions/upload-artifact@v7
         with:
           name: differences
           path: target/ci/differences
