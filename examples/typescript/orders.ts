@@ -39,7 +39,7 @@ type Stubs = Record<Service, grpc.Client>;
 const { values: options } = parseArgs({
   options: {
     servers: { type: "string", default: "127.0.0.1:7420,127.0.0.1:7421,127.0.0.1:7422" },
-    proto: { type: "string", default: resolve(__dirname, "../../../proto") },
+    proto: { type: "string", default: resolve(import.meta.dirname, "../../proto") },
     "kill-leader": { type: "string" },
   },
 });
@@ -79,7 +79,7 @@ class Cluster {
     });
   }
 
-  close(): void {
+  [Symbol.dispose](): void {
     for (const node of this.nodes) for (const stub of Object.values(node)) stub.close();
   }
 }
@@ -128,7 +128,7 @@ function check(holds: boolean, seen: unknown): void {
 }
 
 async function main(): Promise<void> {
-  const cluster = new Cluster(options.servers.split(","), options.proto);
+  using cluster = new Cluster(options.servers.split(","), options.proto);
   await cluster.call("Queues", "CreateQueue", { name: QUEUE });
   await cluster.call("Queues", "PurgeQueue", { name: QUEUE });
   await send(cluster);
@@ -137,10 +137,6 @@ async function main(): Promise<void> {
   const { ready, leased } = await cluster.call("Queues", "GetQueue", { name: QUEUE });
   check(ready === "0" && leased === "0", { ready, leased });
   console.log(`${COUNT} orders sent, received in order and acknowledged; ${cluster.retries} calls were repeated; queue empty`);
-  cluster.close();
 }
 
-main().catch((error) => {
-  console.error(error);
-  process.exitCode = 1;
-});
+await main();
