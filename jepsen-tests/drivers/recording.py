@@ -10,10 +10,10 @@ import json
 import os
 import threading
 from collections import defaultdict
-from typing import Literal, Union
+from typing import Literal
 
 Outcome = Literal["ok", "fail", "info"]
-Fact = Union[int, str, None]
+Fact = int | str | None
 
 #: A message is large if its number is a multiple of this.
 LARGE_EVERY = 17

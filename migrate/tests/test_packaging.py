@@ -1,6 +1,7 @@
 """What installing the program asks of a package index. deploy/package/try-migrate installs it."""
 
 import tomllib
+
 from phalanx_harness import ROOT
 
 

@@ -128,7 +128,9 @@ def check_jobs(render: Callable[..., str]) -> None:
 
 def check_compose(phalanx: str) -> None:
     services = yaml.safe_load((DEPLOY / "compose/compose.yaml").read_text())["services"]
-    nodes = [service["environment"] for name, service in services.items() if name.startswith("phalanx-")]
+    nodes: list[dict[str, str]] = [
+        service["environment"] for name, service in services.items() if name.startswith("phalanx-")
+    ]
     assert len(nodes) == 3
     for environment in [{}, *nodes]:
         accepted(phalanx, DEPLOY / "docker/phalanx.toml", environment)

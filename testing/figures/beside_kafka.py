@@ -52,7 +52,7 @@ class Testbed:
         self._stack = contextlib.ExitStack()
         self._systems: list[System] = []
 
-    def measure(self, turn: Callable[["Testbed", System], Iterator[Sample]], setup: Setup) -> Iterator[Sample]:
+    def measure(self, turn: Callable[[Testbed, System], Iterator[Sample]], setup: Setup) -> Iterator[Sample]:
         """Gives each system a turn. Each round begins with another one."""
         self.setup = setup
         try:

@@ -9,14 +9,14 @@ import os
 import shlex
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, Union
+from typing import TYPE_CHECKING
 
 import pytest
 
 if TYPE_CHECKING:
     from phalanx.testing import DevCluster
 
-Options = Union[str, Sequence[Union[str, "os.PathLike[str]"]]]
+Options = str | Sequence[str | os.PathLike[str]]
 
 
 @pytest.fixture(scope="session")

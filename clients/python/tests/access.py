@@ -6,7 +6,6 @@ from __future__ import annotations
 import asyncio
 import sys
 import unittest
-from typing import List
 
 import phalanx
 from phalanx_harness import ADMINISTRATOR, PASSWORD, Cluster, SecuredCluster
@@ -31,7 +30,7 @@ def audit_is_read_page_by_page(admin: phalanx.Admin) -> None:
     for name in names:
         admin.create_queue(name)
     page = admin.read_audit(subject="user:administrator", limit=2)
-    entries: List[phalanx.AuditEntry] = list(page.entries)
+    entries: list[phalanx.AuditEntry] = list(page.entries)
     while page.has_more:
         page = admin.read_audit(subject="user:administrator", before=entries[-1].at, limit=2)
         entries += page.entries

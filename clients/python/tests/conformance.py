@@ -6,12 +6,12 @@ from __future__ import annotations
 import logging
 import sys
 import time
+import tomllib
 import traceback
 from pathlib import Path
-from typing import Any, Dict, List, Optional
+from typing import Any
 
 import phalanx
-import tomllib
 from load import TIMEOUT_S, Load
 from phalanx_harness import Cluster
 
@@ -24,13 +24,13 @@ class Scenario:
 
     def __init__(self, cluster: Cluster, client: phalanx.Client, queue: str) -> None:
         self.cluster, self.client, self.queue = cluster, client, queue
-        self.receivers: Dict[str, phalanx.Receiver] = {}
-        self.streams: Dict[str, phalanx.Consumer] = {}
-        self.deliveries: Dict[str, phalanx.Delivery] = {}
-        self.requests: Dict[str, bytes] = {}
-        self.saved: Dict[str, List[int]] = {}
+        self.receivers: dict[str, phalanx.Receiver] = {}
+        self.streams: dict[str, phalanx.Consumer] = {}
+        self.deliveries: dict[str, phalanx.Delivery] = {}
+        self.requests: dict[str, bytes] = {}
+        self.saved: dict[str, list[int]] = {}
 
-    def run(self, scenario: Dict[str, Any]) -> None:
+    def run(self, scenario: dict[str, Any]) -> None:
         steps = scenario["steps"]
         if steps[0]["do"] != "create":
             self.do_create(scenario.get("settings", {}))
@@ -57,15 +57,15 @@ class Scenario:
             pass
 
     @staticmethod
-    def settings(fields: Dict[str, Any]) -> phalanx.QueueSettings:
+    def settings(fields: dict[str, Any]) -> phalanx.QueueSettings:
         seconds = {name: fields[f"{name}_ms"] / 1000 for name in SECONDS if f"{name}_ms" in fields}
         others = {name: value for name, value in fields.items() if not name.endswith("_ms")}
         return phalanx.QueueSettings(**seconds, **others)
 
-    def do_create(self, settings: Dict[str, Any] = {}) -> None:
+    def do_create(self, settings: dict[str, Any] = {}) -> None:
         self.client.admin.create_queue(self.queue, self.settings(settings))
 
-    def do_update(self, settings: Dict[str, Any], if_version: Optional[int] = None) -> None:
+    def do_update(self, settings: dict[str, Any], if_version: int | None = None) -> None:
         self.client.admin.update_queue(self.queue, self.settings(settings), if_version=if_version)
 
     def do_delete(self) -> None:
@@ -83,7 +83,7 @@ class Scenario:
         count = self.client.admin.redrive(self.queue)
         assert count == redriven, f"{count} were redriven"
 
-    def do_info(self, version: Optional[int] = None, **numbers: int) -> None:
+    def do_info(self, version: int | None = None, **numbers: int) -> None:
         info = self.client.admin.queue_info(self.queue)
         seen = {name: getattr(info, name) for name in numbers}
         assert seen == numbers, f"{seen}"
@@ -97,11 +97,11 @@ class Scenario:
         nodes = self.client.admin.status().nodes
         assert len(nodes) == count and all(node.reachable for node in nodes), f"{nodes}"
 
-    def do_send(self, bodies: List[str], request: Optional[str] = None, **fields: Any) -> None:
+    def do_send(self, bodies: list[str], request: str | None = None, **fields: Any) -> None:
         request_id = self.requests.setdefault(request, phalanx.random_id()) if request else None
         self._sent(self.client.send_batch(self.queue, self._messages(bodies, fields), request_id=request_id), fields)
 
-    def do_produce(self, bodies: List[str], batch: bool = False, **fields: Any) -> None:
+    def do_produce(self, bodies: list[str], batch: bool = False, **fields: Any) -> None:
         messages = self._messages(bodies, fields)
         with self.client.producer(self.queue) as producer:
             if batch:
@@ -113,7 +113,7 @@ class Scenario:
         self._sent(sent, fields)
 
     @staticmethod
-    def _messages(bodies: List[str], fields: Dict[str, Any]) -> List[phalanx.Message]:
+    def _messages(bodies: list[str], fields: dict[str, Any]) -> list[phalanx.Message]:
         size = fields.pop("body_bytes", 0)
         message = dict(fields.pop("message", {}))
         for name in ("delay", "ttl"):
@@ -121,7 +121,7 @@ class Scenario:
                 message[name] = message.pop(f"{name}_ms") / 1000
         return [phalanx.Message(body.ljust(size, "."), **message) for body in bodies]
 
-    def _sent(self, sent: List[phalanx.Sent], fields: Dict[str, Any]) -> None:
+    def _sent(self, sent: list[phalanx.Sent], fields: dict[str, Any]) -> None:
         sequences = [one.sequence for one in sent]
         if "save" in fields:
             self.saved[fields.pop("save")] = sequences
@@ -132,7 +132,7 @@ class Scenario:
             assert all(one.duplicate == wanted for one in sent), f"{sent}"
         assert not fields, f"unknown fields {fields}"
 
-    def do_receive(self, expect: List[str], consumer: str = "me", **fields: Any) -> None:
+    def do_receive(self, expect: list[str], consumer: str = "me", **fields: Any) -> None:
         if consumer not in self.receivers:
             self.receivers[consumer] = self.client.receiver(self.queue)
         wait, lease = fields.pop("wait_ms", None), fields.pop("lease_ms", None)
@@ -145,7 +145,7 @@ class Scenario:
 
         sequences = fields.pop("sequences", None)
 
-        def get(left: float) -> List[phalanx.Delivery]:
+        def get(left: float) -> list[phalanx.Delivery]:
             return receiver.receive_parked(sequences) if sequences else receiver.receive(most, left)
 
         self._expect(expect, get, consumer, wait, fields)
@@ -154,8 +154,8 @@ class Scenario:
         self,
         consumer: str = "me",
         window: int = 256,
-        lease_ms: Optional[int] = None,
-        max_processing_ms: Optional[int] = None,
+        lease_ms: int | None = None,
+        max_processing_ms: int | None = None,
         priority: int = 0,
         auto_ack: bool = False,
     ) -> None:
@@ -182,22 +182,22 @@ class Scenario:
         for stream in streams:
             stream.close()
 
-    def do_take(self, expect: List[str], consumer: str = "me", **fields: Any) -> None:
+    def do_take(self, expect: list[str], consumer: str = "me", **fields: Any) -> None:
         stream = self.streams[consumer]
 
-        def get(left: float) -> List[phalanx.Delivery]:
+        def get(left: float) -> list[phalanx.Delivery]:
             delivery = stream.next(left)
             return [] if delivery is None else [delivery]
 
         self._expect(expect, get, consumer, fields.pop("wait_ms", None), fields)
 
-    def _expect(self, expect: List[str], get: Any, consumer: str, wait: Any, fields: Dict[str, Any]) -> None:
+    def _expect(self, expect: list[str], get: Any, consumer: str, wait: Any, fields: dict[str, Any]) -> None:
         """Expects exactly these deliveries, in this order, within a minute.
 
         If nothing is to come, waits as long as the step says.
         """
         end = time.monotonic() + (TIMEOUT_S if wait is None else wait / 1000)
-        received: List[phalanx.Delivery] = []
+        received: list[phalanx.Delivery] = []
         while len(received) < max(len(expect), 1):
             left = end - time.monotonic()
             if left < 0 and (received or expect or wait):
@@ -226,26 +226,26 @@ class Scenario:
             seen = seen.decode()
         assert seen == wanted, f"{name}: {seen!r}"
 
-    def _each(self, bodies: List[str], consumer: str) -> List[phalanx.Delivery]:
+    def _each(self, bodies: list[str], consumer: str) -> list[phalanx.Delivery]:
         return [self.deliveries[f"{consumer}/{body}"] for body in bodies]
 
-    def do_ack(self, bodies: List[str], consumer: str = "me") -> None:
+    def do_ack(self, bodies: list[str], consumer: str = "me") -> None:
         for delivery in self._each(bodies, consumer):
             delivery.ack()
 
-    def do_nack(self, bodies: List[str], consumer: str = "me", delay_ms: int = 0) -> None:
+    def do_nack(self, bodies: list[str], consumer: str = "me", delay_ms: int = 0) -> None:
         for delivery in self._each(bodies, consumer):
             delivery.nack(delay_ms / 1000)
 
-    def do_reject(self, bodies: List[str], consumer: str = "me") -> None:
+    def do_reject(self, bodies: list[str], consumer: str = "me") -> None:
         for delivery in self._each(bodies, consumer):
             delivery.reject()
 
-    def do_defer(self, bodies: List[str], consumer: str = "me") -> None:
+    def do_defer(self, bodies: list[str], consumer: str = "me") -> None:
         for delivery in self._each(bodies, consumer):
             delivery.defer()
 
-    def do_extend(self, bodies: List[str], consumer: str = "me", lease_ms: Optional[int] = None) -> None:
+    def do_extend(self, bodies: list[str], consumer: str = "me", lease_ms: int | None = None) -> None:
         for delivery in self._each(bodies, consumer):
             delivery.extend(lease_ms / 1000 if lease_ms else None)
 

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import functools
-from typing import Any, Awaitable, Callable, Coroutine, Dict, List, Sequence, Tuple
+from collections.abc import Awaitable, Callable, Coroutine, Sequence
+from typing import Any
 
 import grpc
 import grpc.aio
@@ -65,10 +66,10 @@ async def refuse_as(
 class Node:
     """Serves what the test defines. It knows no leader, so clients send their calls to it."""
 
-    def __init__(self, options: Sequence[Tuple[str, int]] = ()) -> None:
+    def __init__(self, options: Sequence[tuple[str, int]] = ()) -> None:
         self.server = _on_the_loop(lambda: grpc.aio.server(options=[*_PINGS, *options]))
         self.address = f"127.0.0.1:{self.server.add_insecure_port('127.0.0.1:0')}"
-        self._services: Dict[str, Dict[str, grpc.RpcMethodHandler]] = {}
+        self._services: dict[str, dict[str, grpc.RpcMethodHandler]] = {}
         self.unary(rpc.TOPOLOGY, self._topology)
 
     async def _topology(self, _request: Any, _context: grpc.aio.ServicerContext) -> admin_pb2.TopologyResponse:
@@ -101,12 +102,12 @@ class Node:
         await self.server.stop(None)
 
 
-def numbers(frame: messages_pb2.SendStreamRequest) -> List[Tuple[int, List[bytes]]]:
+def numbers(frame: messages_pb2.SendStreamRequest) -> list[tuple[int, list[bytes]]]:
     """Number and bodies of each batch."""
     return [(batch.number, [message.body for message in batch.messages]) for batch in frame.batches]
 
 
-def confirmed(*of: Tuple[int, int]) -> messages_pb2.SendStreamResponse:
+def confirmed(*of: tuple[int, int]) -> messages_pb2.SendStreamResponse:
     """Confirmations: number and sequence of each batch of one message."""
     sent = [
         messages_pb2.Confirmation(number=number, sent=messages_pb2.SendResponse(first_sequence=sequence, count=1))

@@ -5,9 +5,9 @@ from __future__ import annotations
 import threading
 import time
 from collections import Counter
+from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import dataclass, field
-from typing import Callable, Dict, List, Tuple
 
 import phalanx
 
@@ -30,10 +30,10 @@ class Load:
     consumers: int
     calls: bool
     #: Body and sequence of each confirmed message, by producer, in the order of its sends.
-    confirmed: Dict[int, List[Tuple[str, int]]] = field(default_factory=dict)
+    confirmed: dict[int, list[tuple[str, int]]] = field(default_factory=dict)
     #: Body, token, sequence and ack future of each delivery, of all consumers.
-    acked: List[Tuple[str, int, int, Future[None]]] = field(default_factory=list)
-    errors: List[str] = field(default_factory=list)
+    acked: list[tuple[str, int, int, Future[None]]] = field(default_factory=list)
+    errors: list[str] = field(default_factory=list)
     count: int = 0
     lock: threading.Lock = field(default_factory=threading.Lock)
 
@@ -123,7 +123,7 @@ class Load:
         assert (info.ready, info.leased) == (0, 0), f"left in the queue: {info}"
 
     def _check_groups(self) -> None:
-        groups: Dict[str, List[Tuple[int, int]]] = {}
+        groups: dict[str, list[tuple[int, int]]] = {}
         for body, token, sequence, _ in self.acked:
             groups.setdefault(body.split("/")[0], []).append((token, sequence))
         for group, pairs in groups.items():

@@ -6,7 +6,6 @@ from __future__ import annotations
 import asyncio
 import sys
 import time
-from typing import List
 
 import phalanx
 from phalanx import Message, Selection
@@ -30,7 +29,7 @@ def search(client: phalanx.Client) -> None:
     assert [one.sequence for one in admin.peek("jobs").messages] == [2, 3]
 
 
-async def replace(addresses: List[str]) -> None:
+async def replace(addresses: list[str]) -> None:
     async with phalanx.aio.Client(addresses) as client:
         await client.admin.create_queue("fixed")
         await client.admin.replace_message("jobs", 3, "fixed", "three anvils")

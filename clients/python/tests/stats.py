@@ -5,7 +5,7 @@ from __future__ import annotations
 
 import asyncio
 import sys
-from typing import List, get_args
+from typing import get_args
 
 import phalanx
 from phalanx import aio
@@ -48,7 +48,7 @@ def books(client: phalanx.Client) -> None:
     assert ([one.name for one in page.books], page.totals.unread) == (["orders.eu"], 4), page
 
 
-async def other_namespace(addresses: List[str]) -> None:
+async def other_namespace(addresses: list[str]) -> None:
     async with aio.Client(addresses, namespace="shop") as client:
         await client.admin.create_queue("bills")
         assert [queue.name for queue in (await client.admin.queue_stats()).queues] == ["bills"]

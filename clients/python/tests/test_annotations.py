@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import unittest
-from typing import Any, List, Optional
+from typing import Any
 
 import fake
 import phalanx
@@ -15,7 +15,7 @@ from phalanx.v1 import admin_pb2
 class Annotations(unittest.TestCase):
     @fake.on_the_loop
     async def test_an_update_sends_annotations_only_if_it_has_some(self) -> None:
-        sent: List[Optional[admin_pb2.Annotations]] = []
+        sent: list[admin_pb2.Annotations | None] = []
 
         async def lookup(_request: Any, _context: Any) -> admin_pb2.LookupResponse:
             return admin_pb2.LookupResponse(uid=7, version=1, kind="queue")

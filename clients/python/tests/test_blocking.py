@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import threading
 import unittest
-from typing import Any, List, Tuple
+from typing import Any
 
 import fake
 import grpc
@@ -17,7 +17,7 @@ from phalanx.v1 import messages_pb2 as pb
 
 class Blocking(unittest.TestCase):
     def setUp(self) -> None:
-        self.frames: List[Tuple[int, List[bytes]]] = []
+        self.frames: list[tuple[int, list[bytes]]] = []
         self.held = threading.Event()
 
         async def start() -> fake.Node:
@@ -46,7 +46,7 @@ class Blocking(unittest.TestCase):
 
     def test_a_small_window_holds_every_thread_back_and_keeps_the_order_of_each(self) -> None:
         threads, each = 3, 200
-        confirmations: List[List[Any]] = [[] for _ in range(threads)]
+        confirmations: list[list[Any]] = [[] for _ in range(threads)]
         most = 0
         with phalanx.Client([self.node.address]) as client, client.producer("q", window=7) as producer:
 

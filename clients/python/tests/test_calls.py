@@ -6,7 +6,7 @@ import asyncio
 import re
 import unittest
 from pathlib import Path
-from typing import Any, List
+from typing import Any
 from unittest import mock
 
 import fake
@@ -28,7 +28,7 @@ async def _lookup(_request: Any, _context: Any) -> admin_pb2.LookupResponse:
 class Calls(unittest.TestCase):
     @fake.on_the_loop
     async def test_a_send_is_repeated_under_its_id_until_it_is_answered(self) -> None:
-        ids: List[bytes] = []
+        ids: list[bytes] = []
 
         async def send(request: messages_pb2.SendRequest, context: Any) -> messages_pb2.SendResponse:
             ids.append(request.request_id)
@@ -71,7 +71,7 @@ class Calls(unittest.TestCase):
                 await fake.refuse(context, grpc.StatusCode.UNAVAILABLE, "PEER_UNREACHABLE", 10)
             return admin_pb2.StatusResponse(node=1)
 
-        asked: List[int] = []
+        asked: list[int] = []
         node = fake.Node()
         node.unary(rpc.STATUS, status)
         async with node, aio.Client([node.address]) as client:
@@ -96,7 +96,7 @@ class Calls(unittest.TestCase):
 
     @fake.on_the_loop
     async def test_an_access_key_hides_its_secret_and_is_revoked_once(self) -> None:
-        revoked: List[str] = []
+        revoked: list[str] = []
 
         async def create(request: access_pb2.CreateAccessKeyRequest, _: Any) -> access_pb2.CreateAccessKeyResponse:
             return access_pb2.CreateAccessKeyResponse(id=f"PHX1-{request.name}", secret="hush")
@@ -118,7 +118,7 @@ class Calls(unittest.TestCase):
 
     @fake.on_the_loop
     async def test_a_refusal_after_a_lost_answer_leaves_the_outcome_open(self) -> None:
-        calls: List[bytes] = []
+        calls: list[bytes] = []
 
         async def send(request: messages_pb2.SendRequest, context: Any) -> messages_pb2.SendResponse:
             calls.append(request.request_id)
@@ -139,7 +139,7 @@ class Calls(unittest.TestCase):
 
     @fake.on_the_loop
     async def test_a_purge_whose_answer_is_lost_is_not_repeated(self) -> None:
-        calls: List[int] = []
+        calls: list[int] = []
 
         async def purge(_request: Any, context: Any) -> admin_pb2.PurgeQueueResponse:
             calls.append(1)
@@ -156,7 +156,7 @@ class Calls(unittest.TestCase):
 
     @fake.on_the_loop
     async def test_a_deletion_names_the_life_that_it_found(self) -> None:
-        uids: List[int] = []
+        uids: list[int] = []
 
         async def lookup(_request: Any, _context: Any) -> admin_pb2.LookupResponse:
             return admin_pb2.LookupResponse(uid=7, version=1, kind="queue")
@@ -177,7 +177,7 @@ class Calls(unittest.TestCase):
 
     @fake.on_the_loop
     async def test_an_update_replaces_the_version_that_it_found(self) -> None:
-        seen: List[int] = []
+        seen: list[int] = []
 
         async def lookup(_request: Any, _context: Any) -> admin_pb2.LookupResponse:
             return admin_pb2.LookupResponse(uid=7, version=3 + len(seen), kind="queue")
@@ -225,7 +225,7 @@ class Calls(unittest.TestCase):
     async def test_a_silent_leader_is_left_on_the_word_of_a_later_term_alone(self) -> None:
         old, new = fake.Node(), fake.Node()
         view = [1, 4]
-        requests: List[bytes] = []
+        requests: list[bytes] = []
 
         async def topology(_request: Any, _context: Any) -> admin_pb2.TopologyResponse:
             nodes = [admin_pb2.NodeAddress(node=n, client_address=a) for n, a in ((1, old.address), (2, new.address))]
@@ -265,7 +265,7 @@ class Calls(unittest.TestCase):
 
     @fake.on_the_loop
     async def test_the_leader_is_asked_directly_once_it_is_known(self) -> None:
-        seen: List[str] = []
+        seen: list[str] = []
 
         async def topology(_request: Any, _context: Any) -> admin_pb2.TopologyResponse:
             seen.append("topology")
@@ -290,7 +290,7 @@ class Calls(unittest.TestCase):
     async def test_the_seed_forwards_when_the_leader_cannot_be_reached(self) -> None:
         async with fake.Node() as gone:
             pass
-        seen: List[str] = []
+        seen: list[str] = []
 
         async def topology(_request: Any, _context: Any) -> admin_pb2.TopologyResponse:
             nodes = [admin_pb2.NodeAddress(node=2, client_address=gone.address)]
@@ -322,7 +322,7 @@ class Calls(unittest.TestCase):
 class Logins(unittest.TestCase):
     @fake.on_the_loop
     async def test_a_user_says_who_it_is_with_every_call(self) -> None:
-        said: List[Any] = []
+        said: list[Any] = []
 
         async def send(_request: messages_pb2.SendRequest, context: Any) -> messages_pb2.SendResponse:
             said.append(dict(context.invocation_metadata()).get("authorization"))

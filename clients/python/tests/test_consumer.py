@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import gc
 import unittest
-from typing import Any, List
+from typing import Any
 
 import fake
 import grpc
@@ -21,11 +21,11 @@ def delivery(token: int, lease_ms: int = 60_000) -> pb.Delivery:
     return pb.Delivery(token=token, sequence=token, attempt=1, lease_left_ms=lease_ms, message=message)
 
 
-def attached(lease_ms: int = 60_000, lost: List[int] = []) -> pb.ConsumerAttached:
+def attached(lease_ms: int = 60_000, lost: list[int] = []) -> pb.ConsumerAttached:
     return pb.ConsumerAttached(lease_ms=lease_ms, lost=lost)
 
 
-def ranges(of: Any) -> List[tuple[int, int]]:
+def ranges(of: Any) -> list[tuple[int, int]]:
     return [(one.first, one.last) for one in of]
 
 
@@ -34,7 +34,7 @@ ACKED = pb.SETTLE_RESULT_ACKED
 
 class Consumers(unittest.TestCase):
     def setUp(self) -> None:
-        self.attaches: List[pb.ConsumerAttach] = []
+        self.attaches: list[pb.ConsumerAttach] = []
         self.node = fake.Node()
         self.node.stream(rpc.CONSUME, self.serve)
 
@@ -57,7 +57,7 @@ class Consumers(unittest.TestCase):
 
     @fake.on_the_loop
     async def test_it_attaches_again_with_what_it_holds_and_repeats_unanswered_settles(self) -> None:
-        settled: List[Any] = []
+        settled: list[Any] = []
 
         async def script(context: Any, stream: int) -> None:
             if stream == 1:
@@ -93,7 +93,7 @@ class Consumers(unittest.TestCase):
 
     @fake.on_the_loop
     async def test_leases_are_extended_while_a_delivery_is_held_and_not_when_it_is_dropped(self) -> None:
-        extended: List[int] = []
+        extended: list[int] = []
 
         async def script(context: Any, stream: int) -> None:
             frame = pb.ConsumeResponse(attached=attached(300), deliveries=[delivery(1, 300), delivery(2, 300)])
@@ -122,7 +122,7 @@ class Consumers(unittest.TestCase):
 
     @fake.on_the_loop
     async def test_s13_a_message_that_does_not_fit_its_checksum_goes_back(self) -> None:
-        returned: List[Any] = []
+        returned: list[Any] = []
 
         async def script(context: Any, stream: int) -> None:
             whole, damaged = delivery(1), delivery(2)
@@ -166,7 +166,7 @@ class Consumers(unittest.TestCase):
 
     @fake.on_the_loop
     async def test_a_paused_consumer_gets_no_message_also_after_a_broken_connection(self) -> None:
-        frames: List[pb.ConsumeRequest] = []
+        frames: list[pb.ConsumeRequest] = []
 
         async def script(context: Any, stream: int) -> None:
             await context.write(pb.ConsumeResponse(attached=attached()))

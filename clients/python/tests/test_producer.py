@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import unittest
-from typing import Any, List, Tuple
+from typing import Any
 
 import fake
 import grpc
@@ -23,14 +23,14 @@ def refusal(reason: str, number: int, consumed: bool) -> pb.SendStreamResponse:
 
 class Streams(unittest.TestCase):
     def setUp(self) -> None:
-        self.streams: List[Tuple[bytes, List[Tuple[int, List[bytes]]]]] = []
+        self.streams: list[tuple[bytes, list[tuple[int, list[bytes]]]]] = []
         self.node = fake.Node()
         self.node.stream(rpc.SEND_STREAM, self.serve)
 
     async def serve(self, _requests: Any, context: Any) -> None:
         await context.send_initial_metadata(())
         opened = (await context.read()).open
-        frames: List[Tuple[int, List[bytes]]] = []
+        frames: list[tuple[int, list[bytes]]] = []
         self.streams.append((opened.producer_id, frames))
         while True:
             frame = await context.read()

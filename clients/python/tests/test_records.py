@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import unittest
-from typing import Any, List, Optional
+from typing import Any
 
 import fake
 import grpc
@@ -21,7 +21,7 @@ def _change(key: str, version: int, deleted: bool = False) -> pb.RecordChange:
 class Records(unittest.TestCase):
     @fake.on_the_loop
     async def test_a_change_replaces_the_version_that_it_found(self) -> None:
-        versions: List[Optional[int]] = []
+        versions: list[int | None] = []
         ids = set()
 
         async def get(_request: Any, _context: Any) -> pb.GetRecordResponse:
@@ -47,7 +47,7 @@ class Records(unittest.TestCase):
 
     @fake.on_the_loop
     async def test_a_watch_goes_on_behind_the_last_version_and_begins_again_if_it_must(self) -> None:
-        asked: List[int] = []
+        asked: list[int] = []
 
         async def watch(_requests: Any, context: Any) -> None:
             request = await context.read()

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import random
 import unittest
-from typing import Any, Dict, List, Tuple
+from typing import Any
 
 import fake
 import grpc
@@ -19,7 +19,7 @@ class Queue:
     """A node with one queue. It appends a batch as a whole or not at all, and continues after a refusal."""
 
     def __init__(self, room: int, *, uses_numbers_up: bool = True) -> None:
-        self.stored: List[str] = []
+        self.stored: list[str] = []
         #: Number of streams to break right after a batch was appended, before its confirmation.
         self.breaks = 0
         #: A batch that contains this body is refused as malformed.
@@ -27,7 +27,7 @@ class Queue:
         self._room = room
         self._uses_numbers_up = uses_numbers_up
         #: Results by producer and batch number. A repeated batch gets the same result again.
-        self._results: Dict[Tuple[bytes, int], pb.Confirmation] = {}
+        self._results: dict[tuple[bytes, int], pb.Confirmation] = {}
         self.node = fake.Node()
         self.node.stream(rpc.SEND_STREAM, self._serve)
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import unittest
-from typing import Any, List
+from typing import Any
 
 import fake
 import grpc
@@ -17,7 +17,7 @@ from phalanx.v1 import messages_pb2
 class TopicLog(unittest.TestCase):
     @fake.on_the_loop
     async def test_a_refusal_after_an_attempt_without_an_answer_is_an_unknown_outcome(self) -> None:
-        asked: List[pb.AppendRequest] = []
+        asked: list[pb.AppendRequest] = []
 
         async def append(request: pb.AppendRequest, context: Any) -> pb.AppendResponse:
             asked.append(request)

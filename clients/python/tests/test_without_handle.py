@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import unittest
-from typing import Any, List, Optional
+from typing import Any
 
 import fake
 import grpc
@@ -53,7 +53,7 @@ class WithoutHandle(unittest.TestCase):
 
     @fake.on_the_loop
     async def test_each_item_has_its_outcome_in_order(self) -> None:
-        asked: List[pb.SettleRequest] = []
+        asked: list[pb.SettleRequest] = []
 
         async def settle(request: pb.SettleRequest, _context: Any) -> pb.SettleResponse:
             asked.append(request)
@@ -82,7 +82,7 @@ class WithoutHandle(unittest.TestCase):
 
     @fake.on_the_loop
     async def test_after_a_lost_answer_the_end_of_a_lease_does_not_prove_that_nothing_was_settled(self) -> None:
-        calls: List[int] = []
+        calls: list[int] = []
 
         async def settle(_request: Any, context: Any) -> pb.SettleResponse:
             calls.append(1)
@@ -98,7 +98,7 @@ class WithoutHandle(unittest.TestCase):
 
     @fake.on_the_loop
     async def test_a_message_that_does_not_fit_its_checksum_goes_back(self) -> None:
-        returned: List[pb.SettleItem] = []
+        returned: list[pb.SettleItem] = []
 
         async def receive(_request: Any, _context: Any) -> pb.ReceiveResponse:
             whole, damaged = delivery(1), delivery(2)
@@ -147,7 +147,7 @@ class WithoutHandle(unittest.TestCase):
 class Callers(unittest.TestCase):
     @fake.on_the_loop
     async def test_each_caller_proves_who_it_is_over_the_same_connection(self) -> None:
-        said: List[Optional[str]] = []
+        said: list[str | None] = []
         peers = set()
 
         async def send(_request: Any, context: Any) -> pb.SendResponse:

@@ -8,7 +8,6 @@ import logging
 import sys
 import threading
 import time
-from typing import List
 
 import phalanx
 from phalanx_harness import Cluster
@@ -16,7 +15,7 @@ from phalanx_harness import Cluster
 TIMEOUT_S = 60.0
 
 
-def drain(client: phalanx.Client, queue: str, count: int) -> List[str]:
+def drain(client: phalanx.Client, queue: str, count: int) -> list[str]:
     bodies = []
     with client.consumer(queue) as consumer:
         while len(bodies) < count:
@@ -100,7 +99,7 @@ def standalone(client: phalanx.Client) -> None:
 
 def requests(client: phalanx.Client) -> None:
     client.admin.create_queue("upper")
-    failed: List[str] = []
+    failed: list[str] = []
 
     def upper(delivery: phalanx.Delivery) -> bytes:
         if delivery.body == b"fails once" and not failed:
@@ -123,7 +122,7 @@ def requests(client: phalanx.Client) -> None:
         pass
 
 
-async def many(addresses: List[str]) -> None:
+async def many(addresses: list[str]) -> None:
     async with phalanx.aio.Client(addresses) as client:
         await client.admin.create_queue("double")
 
@@ -139,7 +138,7 @@ async def many(addresses: List[str]) -> None:
         await asyncio.gather(serving, return_exceptions=True)
         await client.admin.create_queue("grouped")
         grouped = [phalanx.Message(str(number), group="g") for number in range(8)]
-        working: List[int] = []
+        working: list[int] = []
 
         async def alone(delivery: phalanx.aio.Delivery) -> str:
             working.append(int(delivery.body))

@@ -1,8 +1,7 @@
 """`phalanx migrate` in the archive and the Debian package: its sources, and a launcher."""
 
-from pathlib import Path
-
 import tomllib
+from pathlib import Path
 
 from .tools import ROOT, copy, files_below, write
 

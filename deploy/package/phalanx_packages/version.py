@@ -4,10 +4,9 @@ import os
 import re
 import sys
 import time
+import tomllib
 from dataclasses import dataclass
 from pathlib import Path
-
-import tomllib
 
 from .tools import ROOT, PackageError, run
 

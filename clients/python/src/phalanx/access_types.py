@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
-from datetime import datetime, timedelta, timezone
-from typing import Optional, Tuple
+from datetime import UTC, datetime, timedelta
 
 from phalanx.v1 import access_pb2 as pb
 
-_EPOCH = datetime.fromtimestamp(0, tz=timezone.utc)
+_EPOCH = datetime.fromtimestamp(0, tz=UTC)
 _MICROSECOND = timedelta(microseconds=1)
 _ACTIONS = {
     "send": pb.ACCESS_ACTION_SEND,
@@ -26,7 +25,7 @@ def unix_us(time: datetime) -> int:
 
     A naive datetime is taken as local time.
     """
-    return (time.astimezone(timezone.utc) - _EPOCH) // _MICROSECOND
+    return (time.astimezone(UTC) - _EPOCH) // _MICROSECOND
 
 
 @dataclass(frozen=True)
@@ -45,9 +44,9 @@ class AccessRule:
     #: Denies the actions, even if other rules allow them.
     deny: bool
     #: The actions that the rule allows or denies. See :attr:`AccessQuestion.action`.
-    actions: Tuple[str, ...]
+    actions: tuple[str, ...]
     #: The namespace that the rule applies to, or `None` for all namespaces.
-    namespace: Optional[str]
+    namespace: str | None
     #: The name of a queue or topic, or a name prefix if `is_prefix` is set.
     queue: str
     #: Whether the rule applies to all names that start with `queue`.
@@ -92,13 +91,13 @@ class AccessDecision:
     #: denies.
     is_administrator: bool
     #: The first rule that allows the action, or the first that denies it. `None` if no rule matches.
-    rule: Optional[AccessRule]
+    rule: AccessRule | None
     #: The user or role that the rule belongs to.
     entry: str
     #: Whether the action is allowed only by a permission that applies to RabbitMQ clients alone.
     is_by_permission: bool = False
     #: Human-readable notes on cases in which clients will get a different result.
-    remarks: Tuple[str, ...] = field(default=(), compare=False)
+    remarks: tuple[str, ...] = field(default=(), compare=False)
 
     @classmethod
     def from_wire(cls, decision: pb.AccessDecision) -> AccessDecision:
@@ -123,7 +122,7 @@ class AccessCheck:
     #: Whether access control is enabled. If it is not, everything is allowed.
     is_enforced: bool
     #: One decision per question, in the order of the questions.
-    decisions: Tuple[AccessDecision, ...]
+    decisions: tuple[AccessDecision, ...]
 
 
 @dataclass(frozen=True)
@@ -178,8 +177,8 @@ class AuditPage:
     """A page of the audit log, merged from all nodes."""
 
     #: The entries, newest first. A forwarded call appears once.
-    entries: Tuple[AuditEntry, ...]
+    entries: tuple[AuditEntry, ...]
     #: Nodes whose entries are missing: they did not respond, or run an older version.
-    silent_nodes: Tuple[int, ...]
+    silent_nodes: tuple[int, ...]
     #: Whether there are older entries.
     has_more: bool

@@ -2,16 +2,17 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
-from datetime import datetime, timezone
-from typing import Iterable, List, Literal, Mapping, Optional, Tuple
+from datetime import UTC, datetime
+from typing import Literal
 
 from phalanx.annotation_types import annotations_from_wire
 from phalanx.message import MessageLike, from_wire, to_wire
 from phalanx.v1 import admin_pb2 as pb
 
 
-def millis(seconds: Optional[float]) -> int:
+def millis(seconds: float | None) -> int:
     """Converts seconds to milliseconds.
 
     `None` becomes 0, which selects the default, so the shortest duration is 1 ms.
@@ -19,13 +20,13 @@ def millis(seconds: Optional[float]) -> int:
     return 0 if seconds is None else max(1, round(seconds * 1000))
 
 
-def _seconds(value_ms: int) -> Optional[float]:
+def _seconds(value_ms: int) -> float | None:
     return value_ms / 1000 if value_ms else None
 
 
 def time_of(unix_ms: int) -> datetime:
     """Converts milliseconds since the Unix epoch to a datetime in UTC."""
-    return datetime.fromtimestamp(unix_ms / 1000, tz=timezone.utc)
+    return datetime.fromtimestamp(unix_ms / 1000, tz=UTC)
 
 
 @dataclass(frozen=True)
@@ -41,7 +42,7 @@ class Backoff:
     #: (``fixed``), grows by its first value (``linear``), or doubles (``exponential``).
     growth: str = "fixed"
     #: The maximum delay. Default and upper limit: 12 h.
-    max: Optional[float] = None
+    max: float | None = None
     #: Shortens each delay by a random amount of up to this percentage, so that messages that failed together
     #: are not redelivered together.
     jitter_percent: int = 0
@@ -70,7 +71,7 @@ _REASONS = {
 }
 
 
-def _reasons_to_wire(reasons: Iterable[str]) -> List[pb.DeadLetterReason]:
+def _reasons_to_wire(reasons: Iterable[str]) -> list[pb.DeadLetterReason]:
     names = [reasons] if isinstance(reasons, str) else reasons
     try:
         return [_REASONS[name.replace("-", "_")] for name in names]
@@ -78,7 +79,7 @@ def _reasons_to_wire(reasons: Iterable[str]) -> List[pb.DeadLetterReason]:
         raise ValueError(f"dead_letter_on: {unknown} is not one of {', '.join(_REASONS)}") from None
 
 
-def _reasons_from_wire(reasons: Iterable[int]) -> Tuple[str, ...]:
+def _reasons_from_wire(reasons: Iterable[int]) -> tuple[str, ...]:
     return tuple(name for name, number in _REASONS.items() if number in reasons)
 
 
@@ -88,71 +89,71 @@ class QueueSettings:
 
     #: How long a consumer has to settle a delivery before the message is redelivered. Default: 30 s; at most
     #: 12 h.
-    lease: Optional[float] = None
+    lease: float | None = None
     #: Treats the whole queue as a single ordering group.
     strict: bool = False
     #: Maximum number of messages in the queue. Default: 10,000,000.
-    length_max: Optional[int] = None
+    length_max: int | None = None
     #: Maximum total size of the queue's messages in bytes, including headers. Default: 8 GiB.
-    bytes_max: Optional[int] = None
+    bytes_max: int | None = None
     #: How long deduplication ids are remembered. Default: 5 min.
-    dedup_window: Optional[float] = None
+    dedup_window: float | None = None
     #: The reconnect grace period: how long a disconnected consumer keeps its leases. Default: 10 s.
-    resume: Optional[float] = None
+    resume: float | None = None
     #: Maximum size of a message body, in bytes. Default: 1 MiB; at most 16 MiB.
-    body_bytes_max: Optional[int] = None
+    body_bytes_max: int | None = None
     #: Deletes the queue after this time without a consumer or a receive. At most 365 days. Default: never.
-    expires: Optional[float] = None
+    expires: float | None = None
     #: Allows only one consumer at a time, and rejects others.
     exclusive: bool = False
     #: Deletes the queue when its last consumer was closed or did not reconnect in time.
     auto_delete: bool = False
     #: The delivery delay for messages that do not set their own. Default: none.
-    delay: Optional[float] = None
+    delay: float | None = None
     #: Lets later messages of an ordering group overtake a message that was sent with a delay.
     group_delay_skip: bool = False
     #: The time to live of a message, counted from when it first becomes deliverable. A message does not
     #: expire while it is in flight. Default: unlimited.
-    ttl: Optional[float] = None
+    ttl: float | None = None
     #: The redelivery delay for messages that are nacked without a delay, or with a delay of 0. Default: none.
-    backoff: Optional[Backoff] = None
+    backoff: Backoff | None = None
     #: The number of delivery attempts after which a message is parked or sent to `dead_letter`. Default: 20.
-    max_deliveries: Optional[int] = None
+    max_deliveries: int | None = None
     #: Lets a message that has exhausted its attempts block its ordering group. By default the group continues
     #: without the message.
     exhausted_block: bool = False
     #: The queue or topic that receives rejected and expired messages, and those that have exhausted their
     #: attempts. By default rejected and expired messages are dropped, and exhausted ones are parked.
-    dead_letter: Optional[str] = None
+    dead_letter: str | None = None
     #: Delivers all messages to a single active consumer: the one with the highest priority, or the first
     #: among equals. When that consumer leaves, the next one takes over.
     single_active: bool = False
     #: Enables fair queueing: deliveries rotate over the values of this header, such as a customer id,
     #: regardless of how many messages each value has. By default messages are delivered in queue order.
-    fair_by: Optional[str] = None
+    fair_by: str | None = None
     #: What happens to a send when the queue is full: ``reject`` fails the send, ``drop_oldest`` drops the
     #: oldest messages that are not in flight, ``dead_letter_oldest`` dead-letters them.
     overflow: str = "reject"
     #: The reasons for which a message goes to `dead_letter`: ``rejected``, ``max_deliveries``, ``expired``,
     #: ``overflow``. For any other reason the message is dropped or parked, as without a `dead_letter`. Empty
     #: means all reasons.
-    dead_letter_on: Tuple[str, ...] = ()
+    dead_letter_on: tuple[str, ...] = ()
     #: Counts every expired or lost lease as a delivery attempt. By default, when a consumer loses several
     #: leases at once, none of them counts yet, and the messages are retried one at a time.
     count_all_deliveries: bool = False
     #: Maximum number of ready messages, beyond which `overflow` applies. Messages that are in flight,
     #: delayed, parked or in transit to another queue do not count. Default: no limit.
-    ready_max: Optional[int] = None
+    ready_max: int | None = None
     #: Maximum total body size of the ready messages in bytes, beyond which `overflow` applies. 0 means no
     #: limit.
-    ready_bytes_max: Optional[int] = None
+    ready_bytes_max: int | None = None
     #: Applies a change of `ttl` to waiting messages too, unless they have their own time to live.
     ttl_retroactive: bool = False
     #: Fills a receive from the ordering groups that the consumer already holds before taking another group.
     batch_by_group: bool = False
     #: Prevents starvation: after this many deliveries by priority, the oldest message is delivered next,
     #: regardless of its priority. Default: disabled.
-    priority_burst: Optional[int] = None
+    priority_burst: int | None = None
     #: Serves unary receives in addition to an exclusive or single active consumer, without blocking that
     #: consumer.
     shared_receives: bool = False
@@ -160,7 +161,7 @@ class QueueSettings:
     backoff_on_expiry: bool = False
     #: The queue or topic to which every message is forwarded when it is due. Messages wait while the target
     #: does not exist.
-    forward_to: Optional[str] = None
+    forward_to: str | None = None
     #: Dead-letters messages that have no ordering key, if `dead_letter` is set.
     requires_group: bool = False
     #: Delivers ordering keys with their messages, but does not enforce their order. Cannot be changed after
@@ -169,10 +170,10 @@ class QueueSettings:
     #: Counts sends and delayed messages as activity that keeps the queue from expiring.
     expires_counts_sends: bool = False
     #: The header whose value is used as the deduplication id of messages that are forwarded here.
-    forward_dedup_by: Optional[str] = None
+    forward_dedup_by: str | None = None
     #: Partitions the queue into this many parts, at most 64. Order is then kept only within an ordering
     #: group, and limits apply to each part. Cannot be changed after creation.
-    parts: Optional[int] = None
+    parts: int | None = None
     #: Applies a change of `delay` to messages that are still waiting for that delay. Requires feature level
     #: 10.
     delay_retroactive: bool = False
@@ -304,45 +305,45 @@ class SubscriptionSettings:
     filter: str = ""
     #: How long a consumer has to settle a delivery before the message is redelivered. Default: 30 s; at most
     #: 12 h.
-    lease: Optional[float] = None
+    lease: float | None = None
     #: Treats the whole subscription as one ordering group.
     strict: bool = False
     #: The reconnect grace period: how long a disconnected consumer keeps its leases. Default: 10 s.
-    resume: Optional[float] = None
+    resume: float | None = None
     #: Keeps only the newest waiting message of each ordering key. Cannot be changed after the subscription
     #: was created.
     latest_only: bool = False
     #: Deletes the subscription after this time without a consumer or a receive. At most 365 days. Default:
     #: never.
-    expires: Optional[float] = None
+    expires: float | None = None
     #: Allows only one consumer at a time, and rejects others.
     exclusive: bool = False
     #: Deletes the subscription when its last consumer was closed or did not reconnect in time.
     auto_delete: bool = False
     #: The delivery delay for messages that do not set their own. Default: none.
-    delay: Optional[float] = None
+    delay: float | None = None
     #: Lets later messages of an ordering group overtake a message that was published with a delay.
     group_delay_skip: bool = False
     #: The time to live of a message, counted from when it first becomes deliverable. A message does not
     #: expire while it is in flight. Default: unlimited.
-    ttl: Optional[float] = None
+    ttl: float | None = None
     #: The redelivery delay for messages that are nacked without a delay, or with a delay of 0. Default: none.
-    backoff: Optional[Backoff] = None
+    backoff: Backoff | None = None
     #: The number of delivery attempts after which a message is parked or sent to `dead_letter`. Default: 20.
-    max_deliveries: Optional[int] = None
+    max_deliveries: int | None = None
     #: Lets a message that has exhausted its attempts block its ordering group. By default the group continues
     #: without the message.
     exhausted_block: bool = False
     #: The queue or topic that receives rejected and expired messages, and those that have exhausted their
     #: attempts. By default rejected and expired messages are dropped, and exhausted ones are parked.
-    dead_letter: Optional[str] = None
+    dead_letter: str | None = None
     #: Delivers all messages to a single active consumer: the one with the highest priority, or the first
     #: among equals. When that consumer leaves, the next one takes over.
     single_active: bool = False
     #: The reasons for which a message goes to `dead_letter`: ``rejected``, ``max_deliveries``, ``expired``,
     #: ``overflow``. For any other reason the message is dropped or parked, as without a `dead_letter`. Empty
     #: means all reasons.
-    dead_letter_on: Tuple[str, ...] = ()
+    dead_letter_on: tuple[str, ...] = ()
     #: Counts every expired or lost lease as a delivery attempt. By default, when a consumer loses several
     #: leases at once, none of them counts yet, and the messages are retried one at a time.
     count_all_deliveries: bool = False
@@ -356,7 +357,7 @@ class SubscriptionSettings:
     ignore_groups: bool = False
     #: The queue or topic to which every message is forwarded when it is due. Messages wait while the target
     #: does not exist.
-    forward_to: Optional[str] = None
+    forward_to: str | None = None
     #: Dead-letters messages that have no ordering key, if `dead_letter` is set.
     requires_group: bool = False
     #: Resolves `dead_letter` and `forward_to` by name. While the dead-letter target does not exist, delivery
@@ -490,7 +491,7 @@ class Queue:
     #: ``creating``, ``live`` or ``deleting``.
     state: str
     #: The policies from which the queue inherits settings, highest precedence first.
-    policies: Tuple[AppliedPolicy, ...] = ()
+    policies: tuple[AppliedPolicy, ...] = ()
     #: Application-defined metadata, which Phalanx stores but does not interpret.
     annotations: Mapping[str, bytes] = field(default_factory=dict, hash=False)
     #: The time of the last update, or of the creation if there was none, by the cluster's clock.
@@ -524,9 +525,9 @@ class DeletedMessages:
     """The result of ``delete_messages``. Messages in neither list did not exist."""
 
     #: The sequences of the deleted messages.
-    removed: Tuple[int, ...]
+    removed: tuple[int, ...]
     #: Sequences of messages that are in flight, and were therefore not deleted.
-    leased: Tuple[int, ...]
+    leased: tuple[int, ...]
 
 
 #: A message state that a :class:`Selection` can match.
@@ -538,7 +539,7 @@ class Selection:
     """Selects messages that meet all conditions. The default selects every message."""
 
     #: Matches messages with these sequences, at most 1,000. Empty matches any.
-    sequences: Tuple[int, ...] = ()
+    sequences: tuple[int, ...] = ()
     #: Matches messages with this ordering key. Empty matches any.
     group: bytes = b""
     #: Matches messages by an expression over headers, such as ``region = 'eu' and amount >= 10.5``. Empty
@@ -552,7 +553,7 @@ class Selection:
     body_contains: bytes = b""
     #: Matches messages in this state. ``run_on_selection`` needs feature level 6 for any state except
     #: ``parked``.
-    state: Optional[MessageState] = None
+    state: MessageState | None = None
 
     def normalized(self) -> Selection:
         """Expresses the state ``parked`` with the `parked` flag, which older nodes support too."""
@@ -629,9 +630,9 @@ class ScheduleInfo:
     paused: bool
     #: The next firing time. `None` if the schedule is paused or will never fire again, or if the time is
     #: still being computed.
-    next: Optional[datetime]
+    next: datetime | None
     #: The last firing time, if any.
-    last: Optional[datetime]
+    last: datetime | None
     #: The number of messages sent since the schedule was created.
     fired_total: int
     #: The number of firings that were skipped because the queue was full.
@@ -677,7 +678,7 @@ class ConsumerInfo:
     #: The remote address of the stream, such as ``10.0.4.17:51234``. Empty for a gateway that runs in a node.
     address: str = ""
     #: When the consumer attached, by the cluster's clock.
-    since: Optional[datetime] = None
+    since: datetime | None = None
     #: The number of messages acknowledged since the consumer attached.
     acked_total: int = 0
 
@@ -752,7 +753,7 @@ class QueueInfo:
     #: Ordering groups that have messages.
     groups: int
     #: The age of the oldest message, in seconds; `None` when the queue is empty.
-    oldest_age: Optional[float]
+    oldest_age: float | None
     #: Sequence that the next message will get.
     next_sequence: int
     #: Idempotent producers that the queue remembers.
@@ -766,14 +767,14 @@ class QueueInfo:
     #: Deliveries of messages that had been delivered before.
     redelivered_total: int
     #: The consumers.
-    consumers: Tuple[ConsumerInfo, ...]
+    consumers: tuple[ConsumerInfo, ...]
     #: The node that leads the queue's shard.
     leader_node: int
     #: For a subscription after a backward seek: older messages that have not been matched against its pattern
     #: and filter yet.
     unseen: int
     #: For a subscription: name and sequence of its marks.
-    marks: Tuple[Tuple[str, int], ...]
+    marks: tuple[tuple[str, int], ...]
     #: Messages that have expired since the queue was created.
     expired_total: int
     #: Messages that are hidden from consumers until they are redriven. Not counted in `ready`.
@@ -784,16 +785,16 @@ class QueueInfo:
     dead_lettered_total: int
     #: For each priority that has a deliverable message, highest first: the priority, and the age of its next
     #: message in seconds.
-    priorities: Tuple[Tuple[int, float], ...]
+    priorities: tuple[tuple[int, float], ...]
     #: Messages that were dropped because the queue was full, since it was created.
     dropped_total: int
     #: The consumer that disconnected last. Set only while no consumer is attached, and only if it was
     #: connected to the current leader.
-    last_consumer: Optional[ConsumerInfo] = None
+    last_consumer: ConsumerInfo | None = None
     #: When `last_consumer` disconnected, by the cluster's clock.
-    last_consumer_left: Optional[datetime] = None
+    last_consumer_left: datetime | None = None
     #: The parts of a partitioned queue. The other counts are sums over all parts.
-    parts: Tuple[PartInfo, ...] = ()
+    parts: tuple[PartInfo, ...] = ()
 
     @classmethod
     def from_wire(cls, info: pb.QueueInfo) -> QueueInfo:
@@ -843,10 +844,10 @@ class NodeStatus:
     #: Whether the responding node can reach this node.
     reachable: bool
     #: When this node became unreachable from the responding node, if it is unreachable.
-    silent_since: Optional[datetime] = None
+    silent_since: datetime | None = None
     #: The approximate time at which this node's replicas will be recreated elsewhere if it stays unreachable.
     #: `None` if the node is reachable, automatic repair is disabled, or no node can take any of the replicas.
-    repair_at: Optional[datetime] = None
+    repair_at: datetime | None = None
     #: The machine that the node runs on. Empty if unknown.
     machine: str = ""
 
@@ -871,9 +872,9 @@ class NodeResources:
     """The resource usage and recent latencies of a node."""
 
     #: The free space on the file system of the data directory, or `None` if unknown.
-    disk_free_bytes: Optional[int]
+    disk_free_bytes: int | None
     #: The size of the file system of the data directory, or `None` if unknown.
-    disk_bytes: Optional[int]
+    disk_bytes: int | None
     #: Whether the node rejects messages because it is low on disk space.
     is_disk_nearly_full: bool
     #: The size of the log segments that are still needed.
@@ -886,10 +887,10 @@ class NodeResources:
     connections: int
     #: The 99th percentile latency, in seconds, of the commits that the node led in about the last minute.
     #: `None` if there were none.
-    commit_p99: Optional[float]
+    commit_p99: float | None
     #: The 99th percentile latency, in µs, of log writes including fsync in about the last minute. 0 if there
     #: were none.
-    fsync_p99: Optional[float]
+    fsync_p99: float | None
     #: When the node started.
     started: datetime
 
@@ -917,11 +918,11 @@ class GroupStatus:
     #: The id of the Raft group. Group 0 is the catalog.
     group: int
     #: The leader; `None` if unknown.
-    leader_node: Optional[int]
+    leader_node: int | None
     #: Latest known term.
     term: int
     #: Nodes with a voting replica.
-    voter_nodes: Tuple[int, ...]
+    voter_nodes: tuple[int, ...]
     #: The index of the last entry that the responding node's replica has applied.
     applied_index: int
     #: The index of the last entry in the responding node's replica.
@@ -941,7 +942,7 @@ class CriticalDomain:
     #: The name of the topic.
     name: str
     #: The Raft groups that would lose their quorum. Group 0 is the catalog.
-    groups: Tuple[int, ...]
+    groups: tuple[int, ...]
 
 
 @dataclass(frozen=True)
@@ -955,15 +956,15 @@ class ClusterStatus:
     #: The version of the responding node.
     version: str
     #: All nodes.
-    nodes: Tuple[NodeStatus, ...]
+    nodes: tuple[NodeStatus, ...]
     #: The catalog (0) and all shards of which the responding node has a replica.
-    groups: Tuple[GroupStatus, ...]
+    groups: tuple[GroupStatus, ...]
     #: The resource usage of the responding node. `None` if its version does not report it.
-    resources: Optional[NodeResources] = None
+    resources: NodeResources | None = None
     #: Zones and machines whose loss would stop groups.
-    critical_domains: Tuple[CriticalDomain, ...] = ()
+    critical_domains: tuple[CriticalDomain, ...] = ()
     #: The idle Raft groups whose replicas on the responding node are sleeping.
-    sleeping_groups: Tuple[int, ...] = ()
+    sleeping_groups: tuple[int, ...] = ()
 
     @classmethod
     def from_wire(cls, status: pb.StatusResponse) -> ClusterStatus:
@@ -993,9 +994,9 @@ class Topology:
     """Addresses of all nodes, and the leader of the queue's shard."""
 
     #: Id and address (`host:port`) of each node.
-    nodes: Tuple[Tuple[int, str], ...]
+    nodes: tuple[tuple[int, str], ...]
     #: The leader; `None` if unknown.
-    leader_node: Optional[int]
+    leader_node: int | None
 
     @classmethod
     def from_wire(cls, topology: pb.TopologyResponse) -> Topology:

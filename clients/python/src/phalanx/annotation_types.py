@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
-from typing import Dict, Mapping, Optional, Union
+from collections.abc import Mapping
 
 from phalanx.v1 import admin_pb2 as pb
 
 #: Annotations as passed by the application. Strings are stored as UTF-8.
-AnnotationsLike = Mapping[str, Union[str, bytes]]
+AnnotationsLike = Mapping[str, str | bytes]
 
 
-def annotations_to_wire(annotations: Optional[AnnotationsLike]) -> Optional[pb.Annotations]:
+def annotations_to_wire(annotations: AnnotationsLike | None) -> pb.Annotations | None:
     """Converts annotations to protobuf. `None` stays `None`, which makes an update leave them unchanged."""
     if annotations is None:
         return None
@@ -18,6 +18,6 @@ def annotations_to_wire(annotations: Optional[AnnotationsLike]) -> Optional[pb.A
     return pb.Annotations(entries=encoded)
 
 
-def annotations_from_wire(annotations: pb.Annotations) -> Dict[str, bytes]:
+def annotations_from_wire(annotations: pb.Annotations) -> dict[str, bytes]:
     """Creates an instance from its protobuf message."""
     return dict(annotations.entries)

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from datetime import datetime
-from typing import Mapping, Optional
 
 from phalanx.admin_types import _seconds, time_of
 from phalanx.annotation_types import annotations_from_wire
@@ -83,7 +83,7 @@ class BindingInfo:
     #: Payload bytes of these messages.
     waiting_bytes: int
     #: The age of the oldest of these messages, in seconds; `None` when there is none.
-    oldest_age: Optional[float]
+    oldest_age: float | None
     #: Messages forwarded since the binding was created.
     carried_total: int
     #: Older messages that have not been matched against the conditions yet.

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from datetime import datetime
-from typing import Dict, List, Optional
 
 from phalanx.admin_types import time_of
 from phalanx.v1 import messages_pb2
@@ -12,7 +11,7 @@ from phalanx.v1 import stats_pb2 as pb
 
 _FIRST_UNREAD_REASON = 32
 _FIRST_DISCARD_REASON = 64
-_REASON_NAMES: Dict[int, str] = {
+_REASON_NAMES: dict[int, str] = {
     value: name[len("END_REASON_") :].lower() for name, value in messages_pb2.EndReason.items()
 }
 
@@ -24,7 +23,7 @@ class EndCount:
     #: The number of messages that ended for this reason.
     count: int
     #: When the most recent of these messages ended.
-    last_at: Optional[datetime]
+    last_at: datetime | None
     #: The number that ended in the last 5 to 10 minutes.
     recent: int
     #: The average rate over the period of `recent`.
@@ -58,11 +57,11 @@ class Books:
     discarded: int
     #: `settled` and `unread` by reason, such as ``"expired"``. A reason that is newer than this client is
     #: keyed by its number.
-    ends: Dict[str, EndCount]
+    ends: dict[str, EndCount]
     #: Messages that ended before this time without an ack are not counted. `None` if the books are complete.
-    since: Optional[datetime]
+    since: datetime | None
     #: When the object was deleted, or `None` if it exists.
-    deleted_at: Optional[datetime]
+    deleted_at: datetime | None
     #: Whether the count of records that a consumer group missed may be too high, and the count of aged-out
     #: records too low by the same amount.
     is_upper_bound: bool
@@ -102,13 +101,13 @@ class BooksPage:
     """The books of a namespace."""
 
     #: The books, in descending order of recent discards and then of total discards.
-    books: List[Books]
+    books: list[Books]
     #: The number of matching books, regardless of the limit.
     matching: int
     #: The sum of all books that match. A message counts in each object that has accepted it.
     totals: Books
     #: Shards whose leader did not respond in time. Their queues are missing from the rows and totals.
-    missing_shards: List[int]
+    missing_shards: list[int]
 
     @classmethod
     def from_wire(cls, page: pb.ListBooksResponse) -> BooksPage:

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import enum
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from datetime import datetime
-from typing import Iterable, Iterator, List, Mapping, Optional, Sequence, Tuple, Union
 
 from phalanx import errors
 from phalanx._core.lease import ReturnReason
@@ -32,7 +32,7 @@ class ReceivedMessage:
     #: The remaining lease at the time the message arrived, in seconds.
     lease_left: float
     #: Why the previous attempt ended; `None` for a first delivery.
-    redelivery: Optional[ReturnReason]
+    redelivery: ReturnReason | None
     #: The message. Its body, group and header values are bytes.
     message: Message
     #: The state that a consumer stored with the message's ordering group; empty if there is none.
@@ -63,7 +63,7 @@ class SettleItem:
     #: The token of the delivery.
     token: int
     _action: Action
-    _header_changes: Tuple[Tuple[str, Union[bytes, str, None]], ...] = ()
+    _header_changes: tuple[tuple[str, bytes | str | None], ...] = ()
 
     @classmethod
     def ack(cls, token: int) -> SettleItem:
@@ -80,7 +80,7 @@ class SettleItem:
         return cls(token, Action(pb.SETTLE_ACTION_ACK, late=(sequence, attempt)))
 
     @classmethod
-    def nack(cls, token: int, delay: Optional[float] = None) -> SettleItem:
+    def nack(cls, token: int, delay: float | None = None) -> SettleItem:
         """Returns the message to its position, to be redelivered after `delay` seconds, at most 12 h.
 
         With `None` or 0 the queue's back-off applies, if it has one.
@@ -88,7 +88,7 @@ class SettleItem:
         return cls(token, Action(pb.SETTLE_ACTION_NACK, delay_ms=millis(delay)))
 
     @classmethod
-    def late_nack(cls, token: int, sequence: int, attempt: int, delay: Optional[float] = None) -> SettleItem:
+    def late_nack(cls, token: int, sequence: int, attempt: int, delay: float | None = None) -> SettleItem:
         """Like :meth:`nack`, but delays the message by `delay` seconds even if the lease has ended.
 
         Nothing changes if it is in flight again, parked, or has had a later attempt. Requires feature level
@@ -105,7 +105,7 @@ class SettleItem:
         return cls(token, reject_action(cause, headers))
 
     @classmethod
-    def extend(cls, token: int, lease: Optional[float] = None) -> SettleItem:
+    def extend(cls, token: int, lease: float | None = None) -> SettleItem:
         """Extends the lease to `lease` seconds from now (at most 12 h), or by its original duration if
         `None`.
         """
@@ -121,7 +121,7 @@ class SettleItem:
         """Parks the message until it is received by its sequence."""
         return cls(token, DEFER)
 
-    def with_headers(self, changes: Mapping[str, Union[bytes, str, None]]) -> SettleItem:
+    def with_headers(self, changes: Mapping[str, bytes | str | None]) -> SettleItem:
         """Returns a copy of this nack, release, defer or reject that also changes headers.
 
         A value of `None` removes a header. The changes are visible in later deliveries, peeks and the dead
@@ -161,10 +161,10 @@ class SettleOutcome(enum.Enum):
 
 def outcomes_of(
     items: Sequence[SettleItem], answer: Iterable[pb.SettleOutcome], is_repeated: bool
-) -> List[SettleOutcome]:
+) -> list[SettleOutcome]:
     """Reads the response to a call that settled these items. It has one result for each of them, in order."""
     results = _results(answer)
-    outcomes: List[SettleOutcome] = []
+    outcomes: list[SettleOutcome] = []
     for item in items:
         token, result = next(results, (0, 0))
         if token != item.token:
@@ -179,7 +179,7 @@ def outcomes_of(
     return outcomes
 
 
-def _results(answer: Iterable[pb.SettleOutcome]) -> Iterator[Tuple[int, int]]:
+def _results(answer: Iterable[pb.SettleOutcome]) -> Iterator[tuple[int, int]]:
     """Token and result of each delivery. The server combines neighbours."""
     for outcome in answer:
         for token in range(outcome.tokens.first, outcome.tokens.last + 1):

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import time
+from collections.abc import Mapping
 from datetime import datetime
-from typing import Mapping, Optional, Protocol, Tuple, Union
+from typing import Protocol
 
 from phalanx import errors, limits
 from phalanx._core.lease import Lease, ReturnReason
@@ -16,14 +17,14 @@ from phalanx.message import Message, from_wire
 from phalanx.v1 import messages_pb2 as pb
 
 #: Headers that a reject sets on the dead letter.
-RejectHeaders = Optional[Mapping[str, Union[str, bytes]]]
+RejectHeaders = Mapping[str, str | bytes] | None
 
 
 class SettleTarget(Protocol):
     """Carries out the settles of a delivery: its consumer or its receiver."""
 
     @property
-    def holder(self) -> Tuple[QueueKey, bytes]:
+    def holder(self) -> tuple[QueueKey, bytes]:
         """The queue, and the id that holds the leases."""
 
     def settle(self, lease: Lease, action: Action, is_awaited: bool = True) -> asyncio.Future[None]:
@@ -53,7 +54,7 @@ class BaseDelivery:
         #: When the message was sent, by the cluster's clock.
         self.enqueued: datetime = time_of(delivery.enqueued_ms)
         #: Why the previous attempt ended; `None` for a first delivery.
-        self.redelivery: Optional[ReturnReason] = (
+        self.redelivery: ReturnReason | None = (
             ReturnReason.from_wire(delivery.redelivery) if delivery.redelivery else None
         )
         #: The state that a consumer stored with the message's ordering group, see :meth:`Transaction.ack`;
@@ -79,12 +80,12 @@ class BaseDelivery:
         return self._lease.lost_reason is not None
 
     @property
-    def lost_reason(self) -> Optional[ReturnReason]:
+    def lost_reason(self) -> ReturnReason | None:
         """Why the lease ended; `None` if it has not."""
         return self._lease.lost_reason
 
     @property
-    def holder(self) -> Tuple[QueueKey, bytes]:
+    def holder(self) -> tuple[QueueKey, bytes]:
         """The queue, and the id of the consumer or receiver that holds the lease."""
         return self._settle_target.holder
 
@@ -106,7 +107,7 @@ def nack_action(delay: float) -> Action:
     return Action(pb.SETTLE_ACTION_NACK, delay_ms=max(0, round(delay * 1000)))
 
 
-def extend_action(lease: Optional[float]) -> Action:
+def extend_action(lease: float | None) -> Action:
     """Extends the lease to `lease` seconds from now, or by its original duration if `lease` is `None`."""
     return Action(pb.SETTLE_ACTION_EXTEND, lease_ms=0 if lease is None else max(1, round(lease * 1000)))
 

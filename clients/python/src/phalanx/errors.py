@@ -5,8 +5,6 @@ An operation that may have taken effect is never reported as failed: it raises :
 
 from __future__ import annotations
 
-from typing import Optional
-
 
 class Error(Exception):
     """The base class of all errors of the client.
@@ -19,11 +17,11 @@ class Error(Exception):
     #: The machine-readable reason. The server's reasons are listed in docs/errors.
     reason: str = ""
     #: How long the server asks to wait before the next attempt, in seconds.
-    retry_after: Optional[float]
+    retry_after: float | None
     #: The server's error message, or the reason why there was no response.
     message: str
 
-    def __init__(self, message: str, *, reason: str = "", retry_after: Optional[float] = None) -> None:
+    def __init__(self, message: str, *, reason: str = "", retry_after: float | None = None) -> None:
         super().__init__(message)
         self.message = message
         self.retry_after = retry_after
@@ -102,15 +100,15 @@ class ProducerStopped(Error):
 
     reason = "PRODUCER_STOPPED"
     #: The error of the first message that failed.
-    first: Optional[Error]
+    first: Error | None
 
     def __init__(
         self,
         message: str,
         *,
         reason: str = "",
-        retry_after: Optional[float] = None,
-        first: Optional[Error] = None,
+        retry_after: float | None = None,
+        first: Error | None = None,
     ) -> None:
         super().__init__(message, reason=reason, retry_after=retry_after)
         self.first = first

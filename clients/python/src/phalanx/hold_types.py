@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from datetime import datetime
-from typing import Optional
 
 from phalanx.admin_types import time_of
 from phalanx.v1 import messages_pb2 as pb
@@ -36,4 +35,4 @@ class GroupState:
     #: The state that a consumer stored. Empty if there is none.
     state: bytes
     #: The id of the consumer that has a hold on the group.
-    holder: Optional[bytes]
+    holder: bytes | None

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
-from typing import List, Mapping, Optional, Sequence, Union
 
 from phalanx import errors
 from phalanx._core.call import random_id
@@ -13,7 +13,7 @@ from phalanx.message import Message, MessageLike, from_wire, is_whole, seal, to_
 from phalanx.v1 import logs_pb2 as pb
 
 #: An ordering key.
-Key = Union[bytes, str]
+Key = bytes | str
 
 
 def key_bytes(key: Key) -> bytes:
@@ -31,7 +31,7 @@ class AppendMessage:
     records: int = 1
     #: The highest timestamp of its records, in ms since the Unix epoch. With `None`, searches by time use the
     #: publication time.
-    time_ms: Optional[int] = None
+    time_ms: int | None = None
     #: Treats an empty body as a value rather than a tombstone. In a compacted topic this requires feature
     #: level 9.
     keeps_key: bool = False
@@ -55,15 +55,15 @@ class AppendBatch:
     """Messages that are appended atomically and in order."""
 
     #: The messages, at least one. They must not have deduplication ids.
-    messages: Sequence[Union[AppendMessage, MessageLike]]
+    messages: Sequence[AppendMessage | MessageLike]
     #: Makes the batch idempotent for up to 7 days, and keeps the batches of a producer in order.
-    producer: Optional[ProducerSequence] = None
+    producer: ProducerSequence | None = None
     #: The idempotency key for a batch without a producer, 16 bytes. A retry within two minutes does not
     #: append again. Default: random.
-    request_id: Optional[bytes] = None
+    request_id: bytes | None = None
     #: A precondition for compacted topics: the expected offset of each key's newest message, or `None` if the
     #: key must have no message.
-    if_latest: Mapping[Key, Optional[int]] = field(default_factory=dict)
+    if_latest: Mapping[Key, int | None] = field(default_factory=dict)
     #: The batch is rejected with ``HAS_SUBSCRIPTIONS`` if the topic has a subscription or binding.
     if_no_subscriptions: bool = False
     #: Lets a producer that is unknown to the topic start with this batch, regardless of its first number.
@@ -139,7 +139,7 @@ class FetchedMessage:
     #: The sequence of the message, which counts messages rather than records.
     sequence: int
     #: The sender's timestamp, in ms since the Unix epoch.
-    time_ms: Optional[int]
+    time_ms: int | None
     #: When the message was published, by the cluster's clock.
     published: datetime
     #: The message.
@@ -159,7 +159,7 @@ class FetchPage:
     """The result of a fetch."""
 
     #: The messages, in order. A compacted topic may return an empty page although more messages follow.
-    messages: List[FetchedMessage]
+    messages: list[FetchedMessage]
     #: The offset for the next fetch.
     next_offset: int
     #: The bounds of the log. Just after a leader change, the end may be stale. An end below the requested

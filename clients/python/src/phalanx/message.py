@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import zlib
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from datetime import datetime
-from typing import Iterable, Iterator, List, Mapping, Optional, Union
 
 from phalanx.v1 import messages_pb2 as pb
 
@@ -15,14 +15,14 @@ class Message:
     """A message: a body, headers and metadata. Strings are encoded as UTF-8."""
 
     #: The payload, which the server does not interpret. At most 1 MiB, unless the queue allows more.
-    body: Union[bytes, str] = b""
+    body: bytes | str = b""
     #: Application-defined headers. Subscription filters can match them.
-    headers: Mapping[str, Union[bytes, str]] = field(default_factory=dict)
+    headers: Mapping[str, bytes | str] = field(default_factory=dict)
     #: The media type of the body, such as ``application/json``. Not validated.
     content_type: str = ""
     #: Ordering key. Messages with the same key are settled in order, and only one consumer at a time has
     #: messages with that key. Empty if there is none.
-    group: Union[bytes, str] = b""
+    group: bytes | str = b""
     #: Deduplication id. The queue drops a message whose id it has seen within its deduplication window. At
     #: most 256 bytes. Empty if there is none.
     deduplication_id: str = ""
@@ -36,21 +36,21 @@ class Message:
     routing_key: str = ""
     #: How many seconds the message stays hidden from consumers after it was sent. With 0 it is available
     #: immediately, and with `None` the queue's setting applies. Never set in a received message.
-    delay: Optional[float] = None
+    delay: float | None = None
     #: The message stays hidden from consumers until this time. If `delay` is set too, the later time counts.
     #: Never set in a received message.
-    deliver_at: Optional[datetime] = None
+    deliver_at: datetime | None = None
     #: Time to live, seconds, from when the message could first be delivered. After it the message expires.
     #: With `None` the queue's setting applies. If both are set, the shorter one applies. Never set in a
     #: received message.
-    ttl: Optional[float] = None
+    ttl: float | None = None
     #: Messages with a higher priority are delivered first; 0 to 255. Priority never changes the order within
     #: an ordering group.
     priority: int = 0
 
 
 #: Anything that can be sent: a :class:`Message`, or just a body.
-MessageLike = Union[Message, bytes, str]
+MessageLike = Message | bytes | str
 
 
 @dataclass(frozen=True)
@@ -66,11 +66,11 @@ class Sent:
     matched: int = 0
 
 
-def _bytes(value: Union[bytes, str]) -> bytes:
+def _bytes(value: bytes | str) -> bytes:
     return value.encode() if isinstance(value, str) else bytes(value)
 
 
-def _unix_ms(time: Optional[datetime]) -> int:
+def _unix_ms(time: datetime | None) -> int:
     """Milliseconds since the Unix epoch. Earlier times become 1, because 0 means that no time is set."""
     return 0 if time is None else max(1, round(time.timestamp() * 1000))
 
@@ -155,7 +155,7 @@ def sent_of(response: pb.SendResponse, messages: int) -> Iterator[Sent]:
             sequence += 1 if sequence else 0
 
 
-def all_to_wire(messages: object) -> List[pb.Message]:
+def all_to_wire(messages: object) -> list[pb.Message]:
     """Converts a batch to protobuf.
 
     Rejects a single body: ``b"abc"`` would otherwise become three messages.

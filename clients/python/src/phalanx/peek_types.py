@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from datetime import datetime
-from typing import Optional, Tuple
 
 from phalanx.admin_types import time_of
 from phalanx.message import Message, from_wire
@@ -42,9 +41,9 @@ class Peeked:
     #: Delivery attempts, including the current one.
     attempts: int
     #: Remaining time of its delay or lease, in seconds; `None` in other states.
-    left: Optional[float]
+    left: float | None
     #: The consumer of a leased message.
-    holder: Optional[Holder]
+    holder: Holder | None
     #: The message. Its body may be truncated.
     message: Message
     #: The length of the whole body, in bytes.
@@ -72,9 +71,9 @@ class PeekPage:
 
     #: The messages. The work per page is limited, so a page may be short or empty although more messages
     #: follow.
-    messages: Tuple[Peeked, ...]
+    messages: tuple[Peeked, ...]
     #: The sequence at which the next page starts, or `None` on the last page.
-    next_sequence: Optional[int]
+    next_sequence: int | None
     #: Messages that were compared with the conditions for this page. Those of other groups and states do not
     #: count.
     looked_at: int
@@ -93,7 +92,7 @@ class OrderingGroup:
     #: The age of the group's first message, in seconds.
     oldest_age: float
     #: The consumer that has messages of the group in flight.
-    holder: Optional[Holder]
+    holder: Holder | None
     #: The sequence of the group's first message; 0 from older nodes.
     first_sequence: int
 

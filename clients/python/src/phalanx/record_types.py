@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import List
 
 from phalanx.v1 import records_pb2 as pb
 
@@ -32,7 +31,7 @@ class RecordPage:
     """A page of records."""
 
     #: The records, by kind and key.
-    records: List[Record]
+    records: list[Record]
     #: The token of the next page. Empty on the last page.
     next_page_token: str
     #: The page has all changes up to this version. ``watch(after=...)`` continues from there.

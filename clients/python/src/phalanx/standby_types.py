@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import Optional, Tuple
 
 from phalanx.v1 import admin_pb2 as pb
 
@@ -17,7 +16,7 @@ class StandbyNode:
     peer_address: str
     #: The replication lag: the node has everything that was confirmed up to this many seconds ago. `None` if
     #: unknown.
-    lag: Optional[float]
+    lag: float | None
 
     @classmethod
     def from_wire(cls, wire: pb.StandbyNode) -> StandbyNode:
@@ -31,12 +30,12 @@ class PromotedGroup:
     group: int
     #: The group has everything that was confirmed up to this time, in seconds since the Unix epoch. `None` if
     #: everything may be missing.
-    complete_until: Optional[float]
+    complete_until: float | None
     #: Up to 100 queues that were newer than the catalog, and are gone.
-    dropped_queues: Tuple[str, ...]
+    dropped_queues: tuple[str, ...]
     dropped_count: int
     #: Up to 100 queues that were being moved between shards, and have lost all their messages.
-    emptied_queues: Tuple[str, ...]
+    emptied_queues: tuple[str, ...]
     emptied_count: int
 
     @classmethod
@@ -56,14 +55,14 @@ class Promotion:
     """The progress or the result of a promotion."""
 
     #: A description of what the promotion is waiting for. `None` if it is complete, or in a dry run.
-    waits_for: Optional[str]
+    waits_for: str | None
     #: The id of the new cluster. Empty until it exists.
     cluster_id: bytes
-    groups: Tuple[PromotedGroup, ...]
+    groups: tuple[PromotedGroup, ...]
     #: Standby nodes that do not take part. They join with an empty data directory.
-    absent_nodes: Tuple[int, ...]
+    absent_nodes: tuple[int, ...]
     #: In a dry run, the reasons why the promotion would be rejected.
-    objections: Tuple[str, ...]
+    objections: tuple[str, ...]
     #: Whether the promotion leaves the first region running.
     is_rehearsal: bool = False
 

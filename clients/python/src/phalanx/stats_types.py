@@ -5,7 +5,7 @@ from __future__ import annotations
 import enum
 from dataclasses import dataclass
 from datetime import datetime
-from typing import List, Literal, Optional
+from typing import Literal
 
 from phalanx.admin_types import time_of
 from phalanx.v1 import stats_pb2 as pb
@@ -48,7 +48,7 @@ class QueueCondition(enum.IntEnum):
     NEARLY_FULL = 6
 
 
-def _time_or_none(unix_ms: int) -> Optional[datetime]:
+def _time_or_none(unix_ms: int) -> datetime | None:
     return time_of(unix_ms) if unix_ms else None
 
 
@@ -82,7 +82,7 @@ class QueueStats:
     #: Ordering groups that have messages.
     groups: int
     #: The age of the oldest message, in seconds; `None` when the queue is empty.
-    oldest_age: Optional[float]
+    oldest_age: float | None
     #: Attached consumers, and programs that poll and hold messages or have just had some.
     consumers: int
     #: Messages sent per second.
@@ -102,11 +102,11 @@ class QueueStats:
     is_dead_letter_target: bool
     #: The number of waiting messages over the last hour, as far as known: up to 24 points, ending with the
     #: current value.
-    trend: List[int]
+    trend: list[int]
     #: When the last consumer was seen. Set only while the queue has no consumer.
-    no_consumer_since: Optional[datetime]
+    no_consumer_since: datetime | None
     #: When the backlog started growing, or `None` if it is not growing.
-    growing_since: Optional[datetime]
+    growing_since: datetime | None
     #: Messages sent since the queue was created.
     sent_total: int
     #: Deliveries since the queue was created.
@@ -195,13 +195,13 @@ class QueueStatsPage:
     """A page of queues with their statistics."""
 
     #: Queues and subscriptions, in the order that was asked for.
-    queues: List[QueueStats]
+    queues: list[QueueStats]
     #: Queues that match, on all pages.
     matching: int
     #: Totals over all queues of the namespace that the caller may observe, whether they match or not.
     totals: QueueTotals
     #: Shards whose leader did not respond within a second. Their queues are missing from the rows and totals.
-    missing_shards: List[int]
+    missing_shards: list[int]
 
     @classmethod
     def from_wire(cls, page: pb.ListQueueStatsResponse) -> QueueStatsPage:
@@ -246,9 +246,9 @@ class History:
     """
 
     #: The available samples, oldest first and 30 s apart. The last one has the current values.
-    samples: List[HistorySample]
+    samples: list[HistorySample]
     #: Shards whose leader did not respond within a second. Their queues are missing from the samples.
-    missing_shards: List[int]
+    missing_shards: list[int]
 
     @classmethod
     def from_wire(cls, history: pb.History) -> History:

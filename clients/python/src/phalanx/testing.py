@@ -29,7 +29,7 @@ def find_binary() -> str:
         return named
     try:
         return str(importlib.import_module("phalanx_server").find_binary())
-    except (ImportError, FileNotFoundError):
+    except ImportError, FileNotFoundError:
         if on_path := shutil.which("phalanx"):
             return on_path
     raise StartError("no phalanx binary: install its wheel, put it on the PATH, or set PHALANX_BINARY")

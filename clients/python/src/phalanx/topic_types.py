@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from datetime import datetime
-from typing import Mapping, Optional, Tuple
 
 from phalanx.admin_types import SubscriptionSettings as SubscriptionSettings
 from phalanx.admin_types import _seconds, millis, time_of
@@ -19,38 +19,38 @@ class TopicSettings:
 
     #: Maximum number of messages that are stored for subscriptions which have not settled them. Messages that
     #: are kept only by retention do not count. Default: 10,000,000.
-    length_max: Optional[int] = None
+    length_max: int | None = None
     #: Maximum total size in bytes, including headers, of the messages that subscriptions have not settled.
     #: Default: 8 GiB.
-    bytes_max: Optional[int] = None
+    bytes_max: int | None = None
     #: How long deduplication ids are remembered. Default: 5 min.
-    dedup_window: Optional[float] = None
+    dedup_window: float | None = None
     #: Maximum size of a message body, in bytes. Default: 1 MiB; at most 16 MiB.
-    body_bytes_max: Optional[int] = None
+    body_bytes_max: int | None = None
     #: How long messages are retained after publication, even if all subscriptions have settled them. Default:
     #: no time limit if `retain_bytes` is set, and otherwise no retention.
-    retain: Optional[float] = None
+    retain: float | None = None
     #: Maximum total size of the retained messages, including headers. Default: 8 GiB if `retain` is set.
-    retain_bytes: Optional[int] = None
+    retain_bytes: int | None = None
     #: Enables log compaction, which keeps the newest message of each ordering key. A message without a body
     #: deletes its key. Cannot be turned off. An update that also sets `tombstone` turns it on for later
     #: messages.
     compact: bool = False
     #: With `compact`, the minimum time for which a tombstone (a message that deletes its key) is kept. It is
     #: also kept while it is the last message. Requires feature level 9, as do the next two fields.
-    tombstone: Optional[float] = None
+    tombstone: float | None = None
     #: With `compact`: a key expires this long after its newest message. Default: never.
-    key_ttl: Optional[float] = None
+    key_ttl: float | None = None
     #: With `compact`: the oldest keys expire while the newest messages of all keys have more payload bytes.
-    compacted_bytes: Optional[int] = None
+    compacted_bytes: int | None = None
     #: Keeps a delayed message until it is due, so that it can be peeked at and cancelled. Fixed at creation.
     keep_scheduled: bool = False
     #: The topic is deleted after this many seconds without a send or a subscription. Default: never.
-    expires: Optional[float] = None
+    expires: float | None = None
     #: The header whose value is used as the deduplication id of messages that are forwarded here.
-    forward_dedup_by: Optional[str] = None
+    forward_dedup_by: str | None = None
     #: The maximum time to live of new messages in all subscriptions, in seconds.
-    message_ttl: Optional[float] = None
+    message_ttl: float | None = None
     #: Rejects forwarded messages: queues that forward here behave as if this target did not exist.
     refuses_forwarded: bool = False
 
@@ -149,7 +149,7 @@ class TopicInfo:
     #: Payload bytes of these messages.
     bytes: int
     #: The age of the oldest of these messages, in seconds; `None` when there is none.
-    oldest_age: Optional[float]
+    oldest_age: float | None
     #: Number of subscriptions.
     subscriptions: int
     #: The sequence from which the topic has all messages.
@@ -217,7 +217,7 @@ class Subscription:
     #: The time of the last update, or of the creation if there was none, by the cluster's clock.
     updated: datetime = time_of(0)
     #: The topic of a standalone subscription, unless that topic was deleted.
-    source: Optional[TopicName] = None
+    source: TopicName | None = None
 
     @classmethod
     def from_wire(cls, one: pb.Subscription) -> Subscription:
@@ -247,7 +247,7 @@ class Backlog:
     #: The queue name of a subscription of the same topic. Empty means the subscription that is being moved.
     subscription: str = ""
     #: Only messages that were published at this time or later.
-    since: Optional[datetime] = None
+    since: datetime | None = None
     #: Also includes the settled messages that the topic retains.
     with_settled: bool = False
     #: Only in a seek: the subscription's time to live counts from now for these messages. Requires feature
@@ -275,13 +275,13 @@ class Place:
     #: The first message that the topic still has.
     earliest: bool = False
     #: The message with this sequence, or the first one after it.
-    sequence: Optional[int] = None
+    sequence: int | None = None
     #: The first message that was published at this time or later, by the cluster's clock.
-    time: Optional[datetime] = None
+    time: datetime | None = None
     #: The position of a mark of the subscription.
-    mark: Optional[str] = None
+    mark: str | None = None
     #: The backlog of a subscription.
-    backlog: Optional[Backlog] = None
+    backlog: Backlog | None = None
 
     def to_wire(self) -> pb.Place:
         """Converts this value to its protobuf message."""
@@ -319,7 +319,7 @@ class LogPage:
     """A page of a topic's log."""
 
     #: The messages, in sequence order. A page may be short or empty although more messages follow.
-    messages: Tuple[LogMessage, ...]
+    messages: tuple[LogMessage, ...]
     #: The sequence at which the next page starts.
     next_sequence: int
     #: The first message that the topic still has. If it is higher than the requested sequence, the messages

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import re
+import tomllib
 from pathlib import Path
 
-import tomllib
 from phalanx_harness import SecuredCluster, TlsCluster, free_ports
 from provider import Keycloak
 

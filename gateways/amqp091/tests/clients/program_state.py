@@ -4,7 +4,7 @@ A session skips such a step. Both sides skip the same ones, because their outcom
 """
 
 from dataclasses import dataclass, field
-from typing import Any, Optional
+from typing import Any
 
 from proton import Delivery
 
@@ -19,7 +19,7 @@ class Declared:
     arguments: dict
     auto_delete: bool
     #: The connection of an exclusive queue.
-    owner: Optional[int]
+    owner: int | None
     #: Whether it has lost its owner, or as an auto-delete queue its last consumer.
     is_abandoned: bool = False
     #: The positions of the messages that were requeued, and have not come again.
@@ -59,11 +59,11 @@ class Held:
     handle: Any
     reader: str
     queue: Declared
-    consumer: Optional[Consumer]
+    consumer: Consumer | None
     position: int
-    priority: Optional[int]
+    priority: int | None
     #: How the open transaction settles it.
-    staged: Optional[str] = None
+    staged: str | None = None
 
 
 class State:

@@ -1,6 +1,6 @@
 """The access rules for each operation, over TLS and WebSocket."""
 
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 
 import pytest
 from azure.core.exceptions import ClientAuthenticationError
@@ -19,7 +19,7 @@ REFUSALS = (ClientAuthenticationError, ServiceBusAuthorizationError)
 def send_and_schedule(sender):
     with sender:
         sender.send_messages(ServiceBusMessage("now"))
-        tomorrow = datetime.now(timezone.utc) + timedelta(days=1)
+        tomorrow = datetime.now(UTC) + timedelta(days=1)
         sender.cancel_scheduled_messages(sender.schedule_messages(ServiceBusMessage("later"), tomorrow))
 
 

@@ -2,7 +2,7 @@
 
 import random
 import sqlite3
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 
 import pytest
 from azure.servicebus import ServiceBusMessage
@@ -108,7 +108,7 @@ def test_generated_rules_match_and_compute_as_in_sqlite(pytestconfig, administra
 
 
 def test_plain_rules_share_a_message_and_an_action_moves_its_copy_to_a_session(administration, client):
-    due = datetime(2030, 1, 2, tzinfo=timezone.utc)
+    due = datetime(2030, 1, 2, tzinfo=UTC)
     parameters = {"@due": due, "@grace": timedelta(hours=1)}
     action = "SET sys.SessionId = customer; SET sys.Label = sys.Label + '!'; SET sys.TimeToLive = '0:10:00'"
     rules = {

@@ -1,6 +1,6 @@
 """A scheduled message enters its entity when it is due, with azure-servicebus."""
 
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 
 import pytest
 from azure.servicebus import ServiceBusMessage
@@ -16,7 +16,7 @@ def address(phalanx):
 
 
 def at(seconds):
-    return datetime.now(timezone.utc) + timedelta(seconds=seconds)
+    return datetime.now(UTC) + timedelta(seconds=seconds)
 
 
 def test_a_subscription_that_is_made_anew_gets_what_was_scheduled_before(address):

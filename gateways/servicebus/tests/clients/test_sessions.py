@@ -1,6 +1,6 @@
 """Sessions and `$management` with azure-servicebus, and transactions with Qpid Proton."""
 
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 
 import pytest
 from azure.servicebus import NEXT_AVAILABLE_SESSION, ServiceBusMessage
@@ -52,7 +52,7 @@ def test_a_session_changes_hands_with_its_state_and_deferred_messages(address):
 
 def test_a_scheduled_message_is_cancelled_once(address):
     plain_administration(address).create_queue("reminders")
-    tomorrow = datetime.now(timezone.utc) + timedelta(days=1)
+    tomorrow = datetime.now(UTC) + timedelta(days=1)
     with connect(address, retry_total=0) as client, client.get_queue_sender("reminders") as sender:
         first, _ = sender.schedule_messages([ServiceBusMessage(text) for text in "ab"], tomorrow)
         sender.cancel_scheduled_messages(first)

@@ -115,7 +115,7 @@ def record_of(message: Any) -> Record:
     """Converts a message of librdkafka."""
     try:
         headers = [(name.encode(), value) for name, value in message.headers() or []]
-    except (UnicodeDecodeError, SystemError):
+    except UnicodeDecodeError, SystemError:
         raise MigrationError(f"the name of a header at offset {message.offset()} is not UTF-8") from None
     return Record(message.offset(), message.timestamp()[1], message.key(), message.value(), headers)
 

@@ -152,7 +152,7 @@ class QueueMover:
         except phalanx.QueueFull:
             self.outbox.end_batch([])
             return False
-        except (phalanx.ProducerForgotten, phalanx.SequenceGap):
+        except phalanx.ProducerForgotten, phalanx.SequenceGap:
             self.outbox.replace_producer(may_be_stored=is_retry)
         except phalanx.Invalid as error:
             self.outbox.replace_producer(may_be_stored=False)

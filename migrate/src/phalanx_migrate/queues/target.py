@@ -41,7 +41,7 @@ def connect(namespace: str) -> phalanx.Client:
 def find_queue(client: phalanx.Client, name: str) -> phalanx.QueueInfo | None:
     try:
         return client.admin.queue_info(name)
-    except (phalanx.QueueNotFound, phalanx.QueueGone):
+    except phalanx.QueueNotFound, phalanx.QueueGone:
         return None
 
 

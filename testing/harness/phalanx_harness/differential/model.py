@@ -41,7 +41,7 @@ class AgainstModel:
     model: Callable[[], Callable[[Event], None]]
     phalanx: Side
 
-    def __call__(self, program: list[Step], run: Run) -> Generator[Difference, None, None]:
+    def __call__(self, program: list[Step], run: Run) -> Generator[Difference]:
         check = self.model()
         with self.phalanx(run) as phalanx:
             for count, step in enumerate(program, 1):
@@ -62,7 +62,7 @@ class Guided:
 
     phalanx: Side
 
-    def __call__(self, program: list[Step], run: Run) -> Generator[Difference, None, None]:
+    def __call__(self, program: list[Step], run: Run) -> Generator[Difference]:
         with self.phalanx(run) as phalanx:
             for count, step in enumerate(program, 1):
                 try:

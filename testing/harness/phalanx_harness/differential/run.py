@@ -68,7 +68,7 @@ class Difference:
 #: Opens a session for one run, and cleans up after it. The session takes a step and returns its outcome.
 Side = Callable[[Run], AbstractContextManager[Callable[[Step], Any]]]
 #: Runs a program, and is closed at the first difference after which the sides' states may differ.
-Comparison = Callable[[list[Step], Run], Generator[Difference, None, None]]
+Comparison = Callable[[list[Step], Run], Generator[Difference]]
 
 
 def _symptom(expected: Any, observed: Any) -> str:

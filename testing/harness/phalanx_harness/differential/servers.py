@@ -30,7 +30,7 @@ class AgainstServer:
     agree_s: float = 30
     shrinking_agree_s: float = 2
 
-    def __call__(self, program: list[Step], run: Run) -> Generator[Difference, None, None]:
+    def __call__(self, program: list[Step], run: Run) -> Generator[Difference]:
         if self.lockstep:
             with self.original(run) as original:
                 yield from self._compare(program, run, original)
@@ -48,9 +48,7 @@ class AgainstServer:
         if inconclusive:
             raise inconclusive
 
-    def _compare(
-        self, program: list[Step], run: Run, original: Callable[[Step], Any]
-    ) -> Generator[Difference, None, None]:
+    def _compare(self, program: list[Step], run: Run, original: Callable[[Step], Any]) -> Generator[Difference]:
         timeout_s = self.shrinking_agree_s if run.is_shrinking else self.agree_s
         with self.phalanx(run) as phalanx:
             for count, step in enumerate(program, 1):

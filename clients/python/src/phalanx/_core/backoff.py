@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import random
-from typing import Optional
 
 from phalanx import limits
 
@@ -17,7 +16,7 @@ class Backoff:
     def __init__(self) -> None:
         self._attempts = 0
 
-    def next(self, asked: Optional[float]) -> float:
+    def next(self, asked: float | None) -> float:
         """Returns the next delay in seconds: the exponential back-off, or the server's delay if that is
         longer.
         """

@@ -11,7 +11,8 @@ import copy
 import enum
 import os
 import time
-from typing import Any, Callable, Coroutine, Dict, Optional, Sequence, Type, Union
+from collections.abc import Callable, Coroutine, Sequence
+from typing import Any
 
 import grpc
 import grpc.aio
@@ -44,18 +45,18 @@ def random_id() -> bytes:
 class Core:
     """What all handles of a client share."""
 
-    def __init__(self, addresses: Sequence[str], settings: Settings, login: Optional[Login] = None) -> None:
+    def __init__(self, addresses: Sequence[str], settings: Settings, login: Login | None = None) -> None:
         self.settings = settings
         self.router = Router(addresses, settings)
         self.login = login
         #: The cluster has at least this level.
         self.feature_level = 0
         #: The parts of partitioned queues, as they were last looked up.
-        self.known_parts: Dict[QueueKey, Sequence[QueueKey]] = {}
+        self.known_parts: dict[QueueKey, Sequence[QueueKey]] = {}
         #: The uids that the first queues of earlier commits had.
-        self.home_uids: Dict[QueueKey, int] = {}
+        self.home_uids: dict[QueueKey, int] = {}
 
-    def for_caller(self, login: Optional[Login]) -> Core:
+    def for_caller(self, login: Login | None) -> Core:
         """Returns a copy with other credentials, which shares these connections."""
         other = copy.copy(self)
         other.login = login
@@ -64,16 +65,16 @@ class Core:
     async def call(
         self,
         method: Method[Request, Response],
-        request: Union[Request, Callable[[], Request]],
+        request: Request | Callable[[], Request],
         idempotency: Idempotency,
-        queue: Optional[QueueKey] = None,
+        queue: QueueKey | None = None,
         *,
-        only_target: Optional[Target] = None,
-        deadline: Optional[float] = None,
+        only_target: Target | None = None,
+        deadline: float | None = None,
         extra: float = 0.0,
-        on_outcome_unknown: Optional[Callable[[], object]] = None,
-        definite_error: Optional[Type[errors.Error]] = None,
-        final_reason: Optional[str] = None,
+        on_outcome_unknown: Callable[[], object] | None = None,
+        definite_error: type[errors.Error] | None = None,
+        final_reason: str | None = None,
     ) -> Response:
         """Calls the method until it succeeds, is rejected, or reaches its deadline.
 
@@ -91,7 +92,7 @@ class Core:
             attempt_max = end - time.monotonic()
         backoff = Backoff()
         outcome_unknown = False
-        refusal: Optional[errors.Error] = None
+        refusal: errors.Error | None = None
         while True:
             if self.router.closed:
                 raise _final_error(idempotency, outcome_unknown, errors.Closed("the client was closed"))
@@ -131,10 +132,10 @@ class Core:
 
     async def _attempt(
         self, target: Target, method: Method[Request, Response], request: Request, timeout: float
-    ) -> Union[Response, Failure]:
+    ) -> Response | Failure:
         try:
             return await target.unary(method, request, max(timeout, 0.001), self.login)
-        except (NotConnected, asyncio.TimeoutError):
+        except TimeoutError, NotConnected:
             return status.not_connected(target.address)
         except TooManyCalls:
             return status.too_many_calls(target.address)
@@ -148,14 +149,14 @@ class Core:
 
     async def _unless_leader_changed(
         self,
-        attempt: Coroutine[Any, Any, Union[Response, Failure]],
+        attempt: Coroutine[Any, Any, Response | Failure],
         queue: QueueKey,
         target: Target,
         poll_wait: float,
-    ) -> Union[Response, Failure]:
+    ) -> Response | Failure:
         """The outcome of the attempt, or a failure if the node is silent and another one leads now."""
         running = asyncio.ensure_future(attempt)
-        probe: Optional[asyncio.Future[bool]] = None
+        probe: asyncio.Future[bool] | None = None
         try:
             if poll_wait:
                 # A long poll is expected to be silent for this long.
@@ -174,12 +175,12 @@ class Core:
             if probe is not None:
                 probe.cancel()
 
-    async def _find(self, queue: Optional[QueueKey]) -> Target:
+    async def _find(self, queue: QueueKey | None) -> Target:
         if queue is None:
             return await self.router.connected_node(self.login)
         return await self.router.target(queue, self.login)
 
-    def update_router(self, queue: Optional[QueueKey], target: Target, failure: Failure) -> None:
+    def update_router(self, queue: QueueKey | None, target: Target, failure: Failure) -> None:
         """Reports a failed attempt to the router, which may then choose another node."""
         if failure.transport:
             self.router.record_failure(target)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from typing import Iterable, List, Sequence, Tuple
+from collections.abc import Iterable, Sequence
 
 from google.protobuf.message import Message as ProtoMessage
 
@@ -61,7 +61,7 @@ async def receive(core: Core, queue: QueueKey, request: pb.ReceiveRequest, wait:
 
 async def settle(
     core: Core, queue: QueueKey, consumer_id: bytes, items: Sequence[pb.SettleItem]
-) -> Tuple[Sequence[pb.SettleOutcome], bool]:
+) -> tuple[Sequence[pb.SettleOutcome], bool]:
     """Settles deliveries of a consumer.
 
     Also returns whether an earlier attempt of the call may have been applied but got no response.
@@ -69,7 +69,7 @@ async def settle(
     if any(item.HasField("headers") for item in items):
         await require_holds_level(core, queue, "changing headers")
     request = pb.SettleRequest(namespace=queue.namespace, queue=queue.name, consumer_id=consumer_id, items=items)
-    unknown_attempts: List[bool] = []
+    unknown_attempts: list[bool] = []
     response = await core.call(
         rpc.SETTLE,
         request,
@@ -88,7 +88,7 @@ async def commit(core: Core, home: QueueKey, request: pb.TransactRequest) -> pb.
     """
     if not request.settles:
         request.home_uid = core.home_uids.get(home, 0)
-    unknown_attempts: List[bool] = []
+    unknown_attempts: list[bool] = []
     while True:
         try:
             response = await core.call(
@@ -112,7 +112,7 @@ async def commit(core: Core, home: QueueKey, request: pb.TransactRequest) -> pb.
         request.home_uid = response.later_home_uid
 
 
-async def cancel_scheduled(core: Core, queue: QueueKey, sequences: Iterable[int]) -> List[int]:
+async def cancel_scheduled(core: Core, queue: QueueKey, sequences: Iterable[int]) -> list[int]:
     """Cancels messages, and returns the sequences of those that it removed."""
     request = pb.CancelScheduledRequest(
         namespace=queue.namespace,
@@ -121,7 +121,7 @@ async def cancel_scheduled(core: Core, queue: QueueKey, sequences: Iterable[int]
     )
     # A delayed copy of the call must not reach a later queue of this name.
     request.uid = (await lookup(core, queue)).uid
-    unknown_attempts: List[bool] = []
+    unknown_attempts: list[bool] = []
     response = await core.call(
         rpc.CANCEL_SCHEDULED,
         request,

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from typing import Any, Generator, List, Optional, Tuple
+from collections.abc import Generator
+from typing import Any
 
 from phalanx import errors
 
@@ -28,7 +29,7 @@ class Confirmation(asyncio.Future[Any]):
         self.mark_seen()
         return super().result()
 
-    def exception(self) -> Optional[BaseException]:
+    def exception(self) -> BaseException | None:
         """Like `Future.exception`, but marks the outcome as seen."""
         self.mark_seen()
         return super().exception()
@@ -44,7 +45,7 @@ class Confirmation(asyncio.Future[Any]):
         self.is_seen = self.done() and not self.cancelled()
 
 
-def outcome_of(future: asyncio.Future[Any]) -> Tuple[Optional[BaseException], Any]:
+def outcome_of(future: asyncio.Future[Any]) -> tuple[BaseException | None, Any]:
     """The error and the result of a future that is done. Does not mark them as seen."""
     if future.cancelled():
         return asyncio.CancelledError(), None
@@ -56,9 +57,9 @@ class UnreportedErrors:
     """The errors that `flush` reports, unless the callers have seen them by then."""
 
     def __init__(self) -> None:
-        self._errors: List[Tuple[Confirmation, errors.Error]] = []
+        self._errors: list[tuple[Confirmation, errors.Error]] = []
         #: The first error beyond the limit. It is reported even if its caller has seen it.
-        self._overflow: Optional[errors.Error] = None
+        self._overflow: errors.Error | None = None
 
     def note(self, confirmation: Confirmation, error: errors.Error) -> None:
         """Remembers an error that this confirmation was resolved with."""
@@ -71,7 +72,7 @@ class UnreportedErrors:
         else:
             self._overflow = error
 
-    def take(self) -> Optional[errors.Error]:
+    def take(self) -> errors.Error | None:
         """Returns the first error that no caller has seen, and forgets all."""
         unseen = (error for confirmation, error in self._errors if not confirmation.is_seen)
         first = next(unseen, self._overflow)

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import asyncio
 import time
-from typing import Callable, List, Optional, Set
+from collections.abc import Callable
 
 import grpc
 import grpc.aio
@@ -36,7 +36,7 @@ class Connection:
         self.channel = channel
         self.calls = 0
         #: Closes the connection. Set while it is idle.
-        self.idle_timer: Optional[asyncio.TimerHandle] = None
+        self.idle_timer: asyncio.TimerHandle | None = None
 
     async def ready(self, timeout: float) -> None:
         """Waits until it is connected. So if a call fails before that, it is certain that nothing was sent.
@@ -55,7 +55,7 @@ class Connection:
                 raise NotConnected
             try:
                 await asyncio.wait_for(self.channel.wait_for_state_change(state), left)
-            except asyncio.TimeoutError:
+            except TimeoutError:
                 raise NotConnected from None
             state = self.channel.get_state(try_to_connect=True)
 
@@ -67,8 +67,8 @@ class Connections:
         self._open_channel = open_channel
         #: Concurrent calls on one connection.
         self._calls_max = max(calls_max, 1)
-        self._connections: List[Connection] = []
-        self._closing: Set[asyncio.Future[None]] = set()
+        self._connections: list[Connection] = []
+        self._closing: set[asyncio.Future[None]] = set()
 
     def __len__(self) -> int:
         return len(self._connections)

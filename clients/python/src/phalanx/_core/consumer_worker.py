@@ -6,7 +6,7 @@ import asyncio
 import logging
 import time
 from dataclasses import dataclass
-from typing import List, Optional, Protocol, Tuple, Union
+from typing import Protocol
 
 from phalanx import errors, limits
 from phalanx._core import rpc, status
@@ -35,14 +35,14 @@ class ConsumerOptions:
     """The options of a consumer."""
 
     #: The consumer id, 16 bytes, or `None` for a random one.
-    consumer_id: Optional[bytes] = None
+    consumer_id: bytes | None = None
     name: str = ""
     window_messages: int = limits.CONSUMER_WINDOW_MESSAGES
     window_bytes: int = limits.CONSUMER_WINDOW_BYTES
     #: The lease duration in milliseconds. 0 selects the queue's lease.
     lease_ms: int = 0
     #: How long leases are extended automatically, in seconds. `None` disables extensions.
-    max_processing: Optional[float] = limits.MAX_PROCESSING_S
+    max_processing: float | None = limits.MAX_PROCESSING_S
     settle_deadline: float = limits.SETTLE_DEADLINE_S
     #: Consumers with a higher one are served first.
     priority: int = 0
@@ -61,15 +61,15 @@ def window_of(messages: int, size: int) -> pb.Window:
 class _DeliverySource(Protocol):
     is_closing: bool
     has_ended: bool
-    error: Optional[errors.Error]
+    error: errors.Error | None
     changed: Notify
 
-    def next(self) -> Optional[LeasedMessage]: ...
+    def next(self) -> LeasedMessage | None: ...
 
 
 async def next_delivery(
-    source: _DeliverySource, auto_acker: Optional[SettleTarget], timeout: Optional[float]
-) -> Optional[LeasedMessage]:
+    source: _DeliverySource, auto_acker: SettleTarget | None, timeout: float | None
+) -> LeasedMessage | None:
     """See :meth:`ConsumerWorker.next`."""
     end = None if timeout is None else time.monotonic() + timeout
     while True:
@@ -114,8 +114,8 @@ class ConsumerWorker:
         self._work = Notify()
         self._is_attached = False
         #: The first frame of a stream that was just attached. `_read` processes it.
-        self._first: Optional[pb.ConsumeResponse] = None
-        self._tasks: List[asyncio.Future[None]] = []
+        self._first: pb.ConsumeResponse | None = None
+        self._tasks: list[asyncio.Future[None]] = []
 
     @property
     def auto_ack(self) -> bool:
@@ -123,7 +123,7 @@ class ConsumerWorker:
         return self._options.auto_ack
 
     @property
-    def holder(self) -> Tuple[QueueKey, bytes]:
+    def holder(self) -> tuple[QueueKey, bytes]:
         """The queue, and the id that holds the leases."""
         return self._queue, self.consumer_id
 
@@ -132,7 +132,7 @@ class ConsumerWorker:
         first = await open_first(self._attach, deadline)
         self._tasks = [asyncio.ensure_future(self._run(first)), asyncio.ensure_future(self._sweep())]
 
-    async def next(self, timeout: Optional[float]) -> Optional[LeasedMessage]:
+    async def next(self, timeout: float | None) -> LeasedMessage | None:
         """Returns the next delivery, or `None` if none arrives in time or the consumer has ended.
 
         Raises the error that ended the consumer, once.
@@ -174,7 +174,7 @@ class ConsumerWorker:
         await asyncio.gather(*self._tasks, return_exceptions=True)
         self._end(None)
 
-    def _end(self, error: Optional[errors.Error]) -> None:
+    def _end(self, error: errors.Error | None) -> None:
         self._settle_queue.close(error or errors.Closed("the consumer was closed"))
         self.in_flight.end(error)
 
@@ -194,7 +194,7 @@ class ConsumerWorker:
                 self.settle(lease, Action(pb.SETTLE_ACTION_EXTEND), is_awaited=False)
             self._settle_queue.expire(time.monotonic())
 
-    async def _attach(self) -> Union[_Stream, Failure]:
+    async def _attach(self) -> _Stream | Failure:
         # A consumer that is closing reattaches only to send the close. It asks for the smallest window, and
         # must not acknowledge anything automatically.
         is_closing = self.in_flight.is_closing
@@ -220,7 +220,7 @@ class ConsumerWorker:
             attach.progress.last_token = self.in_flight.last_token
         self._incarnation += 1
 
-        async def handshake(stream: _Stream) -> Optional[Failure]:
+        async def handshake(stream: _Stream) -> Failure | None:
             await stream.write(pb.ConsumeRequest(attach=attach))
             first = await stream.read()
             if first is None:
@@ -234,9 +234,9 @@ class ConsumerWorker:
 
         return await connect(self._core, self._queue, rpc.CONSUME, handshake)
 
-    async def _run_streams(self, first: _Stream) -> Optional[errors.Error]:
+    async def _run_streams(self, first: _Stream) -> errors.Error | None:
         """Runs until the consumer is closed (`None`) or the server rejects it permanently."""
-        stream: Union[_Stream, Failure] = first
+        stream: _Stream | Failure = first
         backoff = Backoff()
         while True:
             if isinstance(stream, OpenStream):
@@ -258,7 +258,7 @@ class ConsumerWorker:
             await asyncio.sleep(backoff.next(failure.retry_after))
             stream = await self._attach()
 
-    async def _run_stream(self, stream: _Stream) -> Optional[Failure]:
+    async def _run_stream(self, stream: _Stream) -> Failure | None:
         """Sends and receives until the stream ends.
 
         Returns `None` if the application closed the consumer and no settle is pending.
@@ -284,8 +284,8 @@ class ConsumerWorker:
         self._core.update_router(self._queue, stream.target, end)
         return end
 
-    async def _read(self, stream: _Stream, stall: Stall, close_sent: asyncio.Event) -> Union[Failure, str]:
-        frame: Union[pb.ConsumeResponse, Failure, None]
+    async def _read(self, stream: _Stream, stall: Stall, close_sent: asyncio.Event) -> Failure | str:
+        frame: pb.ConsumeResponse | Failure | None
         frame = self._first
         self._first = None
         while True:
@@ -299,7 +299,7 @@ class ConsumerWorker:
             self._work.notify_waiters()
             frame = await stream.read()
 
-    def _next_credit(self) -> Optional[pb.Credit]:
+    def _next_credit(self) -> pb.Credit | None:
         return None
 
     def _awaits_response(self) -> bool:

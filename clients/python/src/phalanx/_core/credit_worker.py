@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import time
-from typing import Dict, List, Optional, Sequence, Union
+from collections.abc import Sequence
 
 from phalanx import errors
 from phalanx._core import rpc, status
@@ -39,16 +39,16 @@ class CreditWorker:
         self.credit = 0
         self.wants_drain = False
         #: Buffered deliveries by token, oldest first.
-        self.arrived: Dict[int, pb.Delivery] = {}
+        self.arrived: dict[int, pb.Delivery] = {}
         #: Why the stream has ended permanently.
-        self.error: Optional[errors.Error] = None
+        self.error: errors.Error | None = None
         self._attach = attach
         # An earlier process may have attached with this id.
         self._attach.incarnation = int(time.time() * 1000)
         self._open_deadline = open_deadline
         self._queue_uid = 0
-        self._damaged: List[pb.TokenRange] = []
-        self._task: Optional[asyncio.Future[None]] = None
+        self._damaged: list[pb.TokenRange] = []
+        self._task: asyncio.Future[None] | None = None
         self._begin_counts()
 
     def take_arrived(self) -> Sequence[pb.Delivery]:
@@ -76,12 +76,12 @@ class CreditWorker:
         self._awaits_drained = False
 
     async def _connect(self) -> _Stream:
-        async def attempt() -> Union[_Stream, Failure]:
+        async def attempt() -> _Stream | Failure:
             return await connect(self.core, self.queue, rpc.CONSUME, self._handshake)
 
         return await open_first(attempt, self._open_deadline)
 
-    async def _handshake(self, stream: _Stream) -> Optional[Failure]:
+    async def _handshake(self, stream: _Stream) -> Failure | None:
         self._attach.incarnation += 1
         await stream.write(pb.ConsumeRequest(attach=self._attach))
         first = await stream.read()
@@ -119,7 +119,7 @@ class CreditWorker:
             self._apply(frame)
         return frame or status.stream_ended(stream.target.address)
 
-    async def _write(self, stream: _Stream) -> Optional[Failure]:
+    async def _write(self, stream: _Stream) -> Failure | None:
         patience = self.core.router.patience
         limit = patience.stall_timeout()
         while True:

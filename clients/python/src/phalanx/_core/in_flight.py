@@ -9,8 +9,8 @@ from __future__ import annotations
 
 import time
 from collections import deque
+from collections.abc import Iterable
 from dataclasses import dataclass
-from typing import Deque, Dict, Iterable, List, Optional, Tuple
 
 from phalanx import errors, limits
 from phalanx._core.lease import Lease, ReturnReason
@@ -28,7 +28,7 @@ _SWEEP_MIN_S = 0.01
 _SWEEP_MAX_S = 5.0
 
 #: A delivery and its lease.
-LeasedMessage = Tuple[pb.Delivery, Lease]
+LeasedMessage = tuple[pb.Delivery, Lease]
 
 
 @dataclass
@@ -36,7 +36,7 @@ class _InFlightLease:
     lease: Lease
     body_bytes: int
     #: The lease is extended until then. `None` means never.
-    extend_until: Optional[float]
+    extend_until: float | None
     #: Whether an extension is awaiting its response.
     is_extending: bool = False
 
@@ -44,7 +44,7 @@ class _InFlightLease:
 class InFlight:
     """The deliveries of one consumer in flight."""
 
-    def __init__(self, window: pb.Window, max_processing: Optional[float], is_auto_ack: bool) -> None:
+    def __init__(self, window: pb.Window, max_processing: float | None, is_auto_ack: bool) -> None:
         #: With 0 messages the consumer is paused.
         self.window = window
         self.window_changed = False
@@ -54,18 +54,18 @@ class InFlight:
         self.lease_s = 0.0
         self.is_closing = False
         #: The error that ended the consumer; `None` if the application closed it.
-        self.error: Optional[errors.Error] = None
+        self.error: errors.Error | None = None
         self.has_ended = False
         self.changed = Notify()
-        self._in_flight: Dict[int, _InFlightLease] = {}
+        self._in_flight: dict[int, _InFlightLease] = {}
         #: The total body size of the deliveries in flight.
         self.body_bytes = 0
-        self._ready: Deque[LeasedMessage] = deque()
+        self._ready: deque[LeasedMessage] = deque()
         #: Leases of messages that do not match their checksums. They must be returned.
-        self.damaged: List[Lease] = []
+        self.damaged: list[Lease] = []
         #: Leases that a paused consumer must release. They arrived because a stream cannot attach with a
         #: window of 0.
-        self.unwanted: List[Lease] = []
+        self.unwanted: list[Lease] = []
         self._max_processing = max_processing
         #: The server gives these messages to nobody else, so the application gets them even without a lease.
         self._is_auto_ack = is_auto_ack
@@ -79,7 +79,7 @@ class InFlight:
         """The deliveries that the application still works on, or will."""
         return sum(entry.lease.is_in_use and entry.lease.lost_reason is None for entry in self._in_flight.values())
 
-    def next(self) -> Optional[LeasedMessage]:
+    def next(self) -> LeasedMessage | None:
         """The next delivery for the application, if there is one.
 
         Other threads may call this: taking one is atomic.
@@ -98,14 +98,14 @@ class InFlight:
                 entry.extend_until = self._extend_until(now)
             return delivery, lease
 
-    def take_latest_ready(self) -> Optional[Lease]:
+    def take_latest_ready(self) -> Lease | None:
         """Removes the latest delivery that the application has not taken."""
         try:
             return self._ready.pop()[1]
         except IndexError:
             return None
 
-    def _extend_until(self, now: float) -> Optional[float]:
+    def _extend_until(self, now: float) -> float | None:
         return None if self._max_processing is None else now + self._max_processing
 
     def stream_attached(self, attached: pb.ConsumerAttached) -> None:
@@ -173,9 +173,9 @@ class InFlight:
             else:
                 self._remove(update.token)
 
-    def tokens(self) -> List[pb.TokenRange]:
+    def tokens(self) -> list[pb.TokenRange]:
         """The tokens of all deliveries in flight, as ranges that contain no other token."""
-        ranges: List[pb.TokenRange] = []
+        ranges: list[pb.TokenRange] = []
         for token in sorted(self._in_flight):
             if ranges and ranges[-1].last + 1 == token:
                 ranges[-1].last = token
@@ -187,13 +187,13 @@ class InFlight:
         """How often to call :meth:`sweep`, in seconds."""
         return min(max(self.lease_s / 6, _SWEEP_MIN_S), _SWEEP_MAX_S)
 
-    def sweep(self) -> List[Lease]:
+    def sweep(self) -> list[Lease]:
         """Returns the leases to extend now: those past half of their time.
 
         Forgets deliveries that were dropped and whose leases have ended.
         """
         now = time.monotonic()
-        due: List[Lease] = []
+        due: list[Lease] = []
         for token, entry in list(self._in_flight.items()):
             lease = entry.lease
             if not lease.is_in_use and not lease.is_settling and lease.deadline <= now:
@@ -219,7 +219,7 @@ class InFlight:
         self.window_changed = self._attached_paused = not self.window.messages
         return pb.Window(messages=1, bytes=1) if self._attached_paused else self.window
 
-    def changed_window(self) -> Optional[pb.Window]:
+    def changed_window(self) -> pb.Window | None:
         """The window if it has changed since the last call."""
         changed = self.window_changed
         self.window_changed = False
@@ -231,7 +231,7 @@ class InFlight:
         self._ready.clear()
         self.changed.notify_waiters()
 
-    def end(self, error: Optional[errors.Error]) -> None:
+    def end(self, error: errors.Error | None) -> None:
         """Ends the consumer: all leases are lost. `None`: the application closed it."""
         if not self.has_ended:
             self.has_ended = True

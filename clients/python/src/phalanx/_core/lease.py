@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import enum
 import time
-from typing import Optional
 
 from phalanx._core.notify import Notify
 from phalanx.v1 import messages_pb2 as pb
@@ -42,7 +41,7 @@ class Lease:
         self.deadline = deadline
         #: The length of the lease when the delivery arrived, in seconds. The default of an extension.
         self.granted_s = deadline - time.monotonic()
-        self._lost_reason: Optional[ReturnReason] = None
+        self._lost_reason: ReturnReason | None = None
         #: Nobody holds the delivery any more. Any thread may set this.
         self.is_abandoned = False
         #: A settle has been requested.
@@ -63,7 +62,7 @@ class Lease:
         self._changed.notify_waiters()
 
     @property
-    def lost_reason(self) -> Optional[ReturnReason]:
+    def lost_reason(self) -> ReturnReason | None:
         """Why the lease ended; `None` if it has not."""
         if self._lost_reason is not None:
             return self._lost_reason

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-from typing import Optional
 
 
 class Notify:
@@ -13,7 +12,7 @@ class Notify:
     """
 
     def __init__(self) -> None:
-        self._next: Optional[asyncio.Future[None]] = None
+        self._next: asyncio.Future[None] | None = None
 
     def notify_waiters(self) -> None:
         """Wakes all waiting tasks."""
@@ -22,7 +21,7 @@ class Notify:
                 self._next.set_result(None)
             self._next = None
 
-    async def wait(self, timeout: Optional[float] = None) -> bool:
+    async def wait(self, timeout: float | None = None) -> bool:
         """Waits for the next notification. `False`: it did not come in time."""
         if self._next is None:
             self._next = asyncio.get_running_loop().create_future()

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-from typing import List, Optional, Union
 
 from phalanx import errors
 from phalanx._core import rpc, status
@@ -18,16 +17,16 @@ from phalanx.v1 import messages_pb2 as pb
 _Stream = OpenStream[pb.SendStreamRequest, pb.SendStreamResponse]
 
 
-async def send(core: Core, queue: QueueKey, producer_id: bytes, batch: pb.ProducerBatch) -> List[Sent]:
+async def send(core: Core, queue: QueueKey, producer_id: bytes, batch: pb.ProducerBatch) -> list[Sent]:
     """Retries the batch until it is confirmed or rejected. Unlike a producer, never switches to a new id."""
     opening = pb.ProducerOpen(namespace=queue.namespace, queue=queue.name, producer_id=producer_id)
     cause = "no reply"
 
-    async def handshake(stream: _Stream) -> Optional[Failure]:
+    async def handshake(stream: _Stream) -> Failure | None:
         await stream.write(pb.SendStreamRequest(open=opening))
         return await stream.refusal()
 
-    async def attempts() -> List[Sent]:
+    async def attempts() -> list[Sent]:
         nonlocal cause
         backoff = Backoff()
         while True:
@@ -42,17 +41,17 @@ async def send(core: Core, queue: QueueKey, producer_id: bytes, batch: pb.Produc
 
     try:
         return await asyncio.wait_for(attempts(), core.settings.request_deadline)
-    except asyncio.TimeoutError:
+    except TimeoutError:
         raise errors.OutcomeUnknown(f"batch {batch.number} was not confirmed in time: {cause}") from None
 
 
-async def _attempt(core: Core, queue: QueueKey, stream: _Stream, batch: pb.ProducerBatch) -> Union[List[Sent], Failure]:
+async def _attempt(core: Core, queue: QueueKey, stream: _Stream, batch: pb.ProducerBatch) -> list[Sent] | Failure:
     address = stream.target.address
     limit = core.router.patience.stall_timeout()
     try:
         await stream.write(pb.SendStreamRequest(batches=[batch]))
         frame = await asyncio.wait_for(stream.read(), limit)
-    except asyncio.TimeoutError:
+    except TimeoutError:
         frame = core.router.patience.stream_stalled(address, limit)
     finally:
         stream.end()

@@ -8,7 +8,6 @@ unknown.
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import Optional
 
 from phalanx import errors
 from phalanx._core import status
@@ -34,7 +33,7 @@ class StreamEnd:
     refused_front: bool = False
 
 
-def confirm(window: Window, confirmation: pb.Confirmation, address: str) -> Optional[StreamEnd]:
+def confirm(window: Window, confirmation: pb.Confirmation, address: str) -> StreamEnd | None:
     """Applies one confirmation. Returns a `StreamEnd` if the stream must end."""
     if not window.in_flight or confirmation.number < window.in_flight[0].number:
         return None

@@ -7,7 +7,6 @@ from __future__ import annotations
 import asyncio
 import logging
 import time
-from typing import List, Optional, Union
 
 from phalanx import errors
 from phalanx._core import outcome, rpc, status
@@ -44,14 +43,14 @@ class ProducerWorker:
         self._work = Notify()
         self._progress = Notify()
         self._backoff = Backoff()
-        self._tasks: List[asyncio.Future[None]] = []
+        self._tasks: list[asyncio.Future[None]] = []
 
     async def open(self, deadline: float) -> None:
         """Opens the first stream."""
         first = await open_first(self._connect, deadline)
         self._tasks = [asyncio.ensure_future(self._run(first)), asyncio.ensure_future(self._expire())]
 
-    async def enqueue(self, messages: List[pb.Message], single: bool) -> Confirmation:
+    async def enqueue(self, messages: list[pb.Message], single: bool) -> Confirmation:
         """Adds messages as soon as the window has room. Returns their confirmation."""
         try:
             return await self._enqueue(messages, single)
@@ -59,7 +58,7 @@ class ProducerWorker:
             self.window.stop(error)
             raise
 
-    async def _enqueue(self, messages: List[pb.Message], single: bool) -> Confirmation:
+    async def _enqueue(self, messages: list[pb.Message], single: bool) -> Confirmation:
         window = self.window
         item = window.item(messages, single)
         if self._enqueue_lock.locked() or not window.has_room(len(messages), item.bytes):
@@ -74,7 +73,7 @@ class ProducerWorker:
         self._work.notify_waiters()
         return item.future
 
-    def enqueue_checked(self, messages: List[pb.Message], single: bool, size: int) -> Confirmation:
+    def enqueue_checked(self, messages: list[pb.Message], single: bool, size: int) -> Confirmation:
         """Adds messages for which the caller has already found room. Returns their confirmation."""
         item = self.window.item(messages, single, size)
         if self.window.stopped is not None:
@@ -153,12 +152,12 @@ class ProducerWorker:
             until = oldest.deadline if oldest is not None else now + self.window.bounds.send_deadline
             await asyncio.sleep(max(until - now, 0.001))
 
-    async def _connect(self) -> Union[_Stream, Failure]:
+    async def _connect(self) -> _Stream | Failure:
         open_request = pb.ProducerOpen(
             namespace=self._queue.namespace, queue=self._queue.name, producer_id=self.window.producer_id
         )
 
-        async def handshake(stream: _Stream) -> Optional[Failure]:
+        async def handshake(stream: _Stream) -> Failure | None:
             await stream.write(pb.SendStreamRequest(open=open_request))
             return await stream.refusal()
 
@@ -174,7 +173,7 @@ class ProducerWorker:
             self._fail_all(errors.OutcomeUnknown(f"the client failed: {error!r}"))
 
     async def _run_streams(self, first: _Stream) -> None:
-        stream: Union[_Stream, Failure] = first
+        stream: _Stream | Failure = first
         while True:
             if isinstance(stream, OpenStream):
                 end = await self._run_stream(stream)
@@ -192,7 +191,7 @@ class ProducerWorker:
                 await self._work.wait()
             stream = await self._connect()
 
-    async def _run_stream(self, stream: _Stream) -> Optional[StreamEnd]:
+    async def _run_stream(self, stream: _Stream) -> StreamEnd | None:
         """Sends and receives until the stream ends.
 
         Returns `None` if the producer is closed and no batch is pending.
@@ -215,7 +214,7 @@ class ProducerWorker:
         self._core.update_router(self._queue, stream.target, end.failure)
         return end
 
-    async def _read(self, stream: _Stream, stall: Stall) -> Union[StreamEnd, str]:
+    async def _read(self, stream: _Stream, stall: Stall) -> StreamEnd | str:
         while True:
             frame = await stream.read()
             if frame is None:
@@ -233,7 +232,7 @@ class ProducerWorker:
             if self.window.is_finished:
                 return _FINISHED
 
-    async def _write(self, stream: _Stream, stall: Stall) -> Optional[str]:
+    async def _write(self, stream: _Stream, stall: Stall) -> str | None:
         """Writes frames. Returns `None` if the stream has ended, in which case `_read` returns the reason."""
         while True:
             while not self.window.has_batch_to_send:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import time
-from typing import Dict, List, Optional, Sequence, Tuple
+from collections.abc import Sequence
 
 from phalanx import errors, limits
 from phalanx._core import calls
@@ -39,17 +39,17 @@ class ReceiverWorker:
         self.consumer_id = random_id()
         self._settle_queue = SettleQueue(limits.SETTLE_DEADLINE_S)
         self._progress = Notify()
-        self._task: Optional[asyncio.Future[None]] = None
+        self._task: asyncio.Future[None] | None = None
         #: The parts of a partitioned queue. Each has a worker for its settles, so that none waits for another.
         self._parts: Sequence[QueueKey] = ()
-        self._part_workers: Dict[QueueKey, ReceiverWorker] = {}
+        self._part_workers: dict[QueueKey, ReceiverWorker] = {}
 
     @property
-    def holder(self) -> Tuple[QueueKey, bytes]:
+    def holder(self) -> tuple[QueueKey, bytes]:
         """The queue, and the id that holds the leases."""
         return self._queue, self.consumer_id
 
-    async def receive(self, max_messages: int, wait: float) -> List[LeasedMessage]:
+    async def receive(self, max_messages: int, wait: float) -> list[LeasedMessage]:
         """Leases messages. Makes several calls if `wait` is longer than one call may wait."""
         settles_deadline = time.monotonic() + self._core.settings.request_deadline
         while sum(len(worker._settle_queue) for worker in self._all_workers()) > limits.SETTLES_WAITING_MAX:
@@ -64,11 +64,11 @@ class ReceiverWorker:
             if received or left <= limits.RECEIVE_WAIT_MAX_S:
                 return received
 
-    async def receive_parked(self, sequences: Sequence[int]) -> List[LeasedMessage]:
+    async def receive_parked(self, sequences: Sequence[int]) -> list[LeasedMessage]:
         """Leases parked messages by their sequences."""
         return await self._receive_once(limits.RECEIVE_MESSAGES_MAX, 0.0, sequences) if sequences else []
 
-    async def _receive_once(self, max_messages: int, wait: float, sequences: Sequence[int]) -> List[LeasedMessage]:
+    async def _receive_once(self, max_messages: int, wait: float, sequences: Sequence[int]) -> list[LeasedMessage]:
         request = pb.ReceiveRequest(
             consumer_id=self.consumer_id,
             max_messages=min(max(max_messages, 1), limits.RECEIVE_MESSAGES_MAX),
@@ -83,7 +83,7 @@ class ReceiverWorker:
             worker.consumer_id = self.consumer_id
             worker._progress = self._progress
         now = time.monotonic()
-        received: List[LeasedMessage] = []
+        received: list[LeasedMessage] = []
         for delivery in response.deliveries:
             lease = Lease(delivery.token, now + delivery.lease_left_ms / 1000)
             lease.is_acked = self._auto_ack
@@ -107,7 +107,7 @@ class ReceiverWorker:
             future.add_done_callback(lambda settled: _extended(settled, lease, since, lasts))
         return future
 
-    def _all_workers(self) -> List[ReceiverWorker]:
+    def _all_workers(self) -> list[ReceiverWorker]:
         return [self, *self._part_workers.values()]
 
     async def _run(self) -> None:

@@ -9,8 +9,9 @@ from __future__ import annotations
 
 import asyncio
 import time
+from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Dict, List, NamedTuple, Optional, Sequence
+from typing import NamedTuple
 
 import grpc
 import grpc.aio
@@ -80,10 +81,10 @@ class Router:
         self._settings = settings
         self.patience = Patience(settings.stall_timeout)
         #: The configured nodes come first.
-        self._nodes: List[_Node] = []
+        self._nodes: list[_Node] = []
         #: The index of the node to ask next for a leader.
         self._preferred = 0
-        self._leaders: Dict[QueueKey, _Leader] = {}
+        self._leaders: dict[QueueKey, _Leader] = {}
         self._replaced = ReplacedClusters()
         self.closed = False
         for address in addresses:
@@ -91,7 +92,7 @@ class Router:
         if not self._nodes:
             raise errors.Invalid("at least one address is needed")
 
-    def _target_for(self, address: str) -> Optional[Target]:
+    def _target_for(self, address: str) -> Target | None:
         """The node at `address`, added if it is new; `None` when too many addresses are known."""
         bare = _normalize(address)
         for node in self._nodes:
@@ -102,7 +103,7 @@ class Router:
         self._nodes.append(_Node(Target(bare, self._settings, self._replaced)))
         return self._nodes[-1].target
 
-    def any_node(self, login: Optional[Login] = None) -> Target:
+    def any_node(self, login: Login | None = None) -> Target:
         """A node that is not avoided, if there is one."""
         now = time.monotonic()
         count = len(self._nodes)
@@ -118,7 +119,7 @@ class Router:
             raise errors.Invalid(f"more than {limits.ADDRESSES_MAX} addresses")
         return target
 
-    async def target(self, queue: QueueKey, login: Optional[Login]) -> Target:
+    async def target(self, queue: QueueKey, login: Login | None) -> Target:
         """The best node for this queue: its leader, if that can be found and reached."""
         if not self._settings.go_to_leader:
             return await self.connected_node(login)
@@ -135,7 +136,7 @@ class Router:
             if status.from_rpc(error).transport:
                 self.record_failure(seed)
             return seed
-        except (NotConnected, asyncio.TimeoutError):
+        except TimeoutError, NotConnected:
             self.record_failure(seed)
             return seed
         except TooManyCalls:
@@ -145,7 +146,7 @@ class Router:
         round_trip = time.monotonic() - begin
         return leader if leader is not None and await self._connects(leader, round_trip) else seed
 
-    async def connected_node(self, login: Optional[Login]) -> Target:
+    async def connected_node(self, login: Login | None) -> Target:
         """Like :meth:`any_node`, but passes over nodes that do not connect soon."""
         for _ in range(min(len(self._nodes) - 1, _NODES_PASSED_MAX)):
             target = self.any_node(login)
@@ -171,7 +172,7 @@ class Router:
         self.record_failure(target)
         return False
 
-    def _known_leader(self, queue: QueueKey, login: Optional[Login]) -> Optional[Target]:
+    def _known_leader(self, queue: QueueKey, login: Login | None) -> Target | None:
         """The leader of the queue, unless it is unknown, avoided, or must not get the caller's credentials."""
         now = time.monotonic()
         leader = self._leaders.get(queue)
@@ -185,7 +186,7 @@ class Router:
 
     def _learn(self, queue: QueueKey, topology: admin.TopologyResponse) -> None:
         """Remembers the leader, if the topology names one."""
-        leader: Optional[Target] = None
+        leader: Target | None = None
         for node in topology.nodes:
             try:
                 target = self._target_for(node.client_address)
@@ -212,7 +213,7 @@ class Router:
         leader = self._leaders.get(queue)
         return leader is not None and leader.address == target.address
 
-    async def leader_has_moved(self, queue: QueueKey, silent: Target, login: Optional[Login]) -> bool:
+    async def leader_has_moved(self, queue: QueueKey, silent: Target, login: Login | None) -> bool:
         """Whether a node other than the silent leader now leads the queue.
 
         Asks another node, unless one was asked just now.
@@ -222,12 +223,12 @@ class Router:
             request = admin.TopologyRequest(namespace=queue.namespace, queue=queue.name)
             try:
                 self._learn(queue, await other.unary(rpc.TOPOLOGY, request, limits.DOUBT_AFTER_S, login))
-            except (grpc.aio.AioRpcError, NotConnected, TooManyCalls, asyncio.TimeoutError):
+            except TimeoutError, grpc.aio.AioRpcError, NotConnected, TooManyCalls:
                 pass  # the next question goes to another node
         known = self._known_leader(queue, login)
         return known is not None and known.address != silent.address
 
-    def _node_to_probe(self, queue: QueueKey, silent: Target, login: Optional[Login]) -> Optional[Target]:
+    def _node_to_probe(self, queue: QueueKey, silent: Target, login: Login | None) -> Target | None:
         """The next node to ask about a silent leader; `None` if it is too early to ask again."""
         now = time.monotonic()
         leader = self._leaders.get(queue)

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import base64
 import re
+from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Any, Callable, Generic, List, Optional, Tuple, Type, TypeVar
+from typing import Any, Generic, TypeVar
 
 import grpc
 import grpc.aio
@@ -32,8 +33,8 @@ class Method(Generic[Request, Response]):
     """A call with the types of its request and response."""
 
     path: str
-    request: Type[Request]
-    response: Type[Response]
+    request: type[Request]
+    response: type[Response]
 
 
 SEND = Method("/phalanx.v1.Messages/Send", pb.SendRequest, pb.SendResponse)
@@ -142,7 +143,7 @@ READ_AUDIT = Method("/phalanx.v1.AccessControl/ReadAudit", access.ReadAuditReque
 
 
 #: Headers of a call.
-Metadata = Tuple[Tuple[str, str], ...]
+Metadata = tuple[tuple[str, str], ...]
 #: Returns the authentication metadata. Called before every call.
 Login = Callable[[], Metadata]
 
@@ -160,7 +161,7 @@ class Settings:
     #: Concurrent calls on one connection. Further calls use another one.
     calls_per_connection: int = limits.CALLS_PER_CONNECTION
     #: The TLS credentials, or `None` for plaintext.
-    credentials: Optional[grpc.ChannelCredentials] = None
+    credentials: grpc.ChannelCredentials | None = None
     #: Whether messages are sent with a checksum.
     checksums: bool = False
 
@@ -172,8 +173,8 @@ class Settings:
 
 
 def login(
-    user: Optional[Tuple[str, str]], token: Optional[Callable[[], str]], encrypted: bool, addresses: List[str]
-) -> Optional[Login]:
+    user: tuple[str, str] | None, token: Callable[[], str] | None, encrypted: bool, addresses: list[str]
+) -> Login | None:
     """The `Authorization` header of a user with a password (RFC 7617) or a token (RFC 6750).
 
     :raises ValueError: it would be sent unencrypted to another machine.
@@ -195,7 +196,7 @@ def login(
     return lambda: basic
 
 
-def _options(settings: Settings) -> List[Tuple[str, int]]:
+def _options(settings: Settings) -> list[tuple[str, int]]:
     milliseconds = {
         "grpc.keepalive_time_ms": settings.keepalive_interval,
         "grpc.keepalive_timeout_ms": settings.keepalive_timeout,
@@ -230,7 +231,7 @@ class Target:
         self.takes_credentials = settings.credentials is not None or _LOOPBACK.match(address) is not None
         self.connections = Connections(self._open_channel, settings.calls_per_connection)
 
-    def _metadata(self, login: Optional[Login]) -> Metadata:
+    def _metadata(self, login: Login | None) -> Metadata:
         credentials = login() if login is not None and self.takes_credentials else ()
         return credentials + self._replaced.headers
 
@@ -250,7 +251,7 @@ class Target:
         return True
 
     async def unary(
-        self, method: Method[Request, Response], request: Request, timeout: float, login: Optional[Login]
+        self, method: Method[Request, Response], request: Request, timeout: float, login: Login | None
     ) -> Response:
         """Makes a unary call. Raises `AioRpcError`, `NotConnected` or `TooManyCalls`."""
         connection = self.connections.acquire()
@@ -270,7 +271,7 @@ class Target:
             self.connections.release(connection)
 
     async def stream(
-        self, method: Method[Request, Response], login: Optional[Login]
+        self, method: Method[Request, Response], login: Login | None
     ) -> grpc.aio.StreamStreamCall[Request, Response]:
         """Starts a bidirectional stream. Raises `NotConnected` or `TooManyCalls`; then nothing was sent."""
         connection = self.connections.acquire()

@@ -12,7 +12,6 @@ import time
 from collections import deque
 from dataclasses import dataclass, field
 from itertools import chain
-from typing import Deque, Dict, List, Optional, Tuple
 
 from phalanx import errors, limits
 from phalanx._core.lease import Lease
@@ -42,7 +41,7 @@ class Action:
     #: For an extension only. 0 means the original length of the lease.
     lease_ms: int = 0
     #: For a late ack only: sequence and attempt of the delivery.
-    late: Optional[Tuple[int, int]] = None
+    late: tuple[int, int] | None = None
     #: For a reject only: an encoded ``RejectDetails``.
     details: bytes = b""
 
@@ -76,7 +75,7 @@ class LeaseUpdate:
     lost: bool = False
     #: When the extension was sent; `None` if it is none. The lease lasts `lease_ms` from then. 0 means its
     #: original length.
-    extended_at: Optional[float] = None
+    extended_at: float | None = None
     lease_ms: int = 0
 
 
@@ -90,11 +89,11 @@ class _PendingSettle:
     lease: Lease
     action: Action
     deadline: float
-    futures: List[asyncio.Future[None]] = field(default_factory=list)
+    futures: list[asyncio.Future[None]] = field(default_factory=list)
     sent_at: float = 0.0
     sends: int = 0
 
-    def resolve(self, error: Optional[errors.Error]) -> None:
+    def resolve(self, error: errors.Error | None) -> None:
         for future in self.futures:
             if future.done():
                 continue
@@ -131,11 +130,11 @@ class SettleQueue:
 
     def __init__(self, settle_deadline: float) -> None:
         self._deadline = settle_deadline
-        self._unsent: Deque[_PendingSettle] = deque()
+        self._unsent: deque[_PendingSettle] = deque()
         #: By token. A later extension replaces an earlier one that was not sent yet.
-        self._extensions: Dict[int, _PendingSettle] = {}
-        self._unanswered: Deque[_PendingSettle] = deque()
-        self._closed: Optional[errors.Error] = None
+        self._extensions: dict[int, _PendingSettle] = {}
+        self._unanswered: deque[_PendingSettle] = deque()
+        self._closed: errors.Error | None = None
 
     def add(self, lease: Lease, action: Action, is_awaited: bool = True) -> asyncio.Future[None]:
         """Requests a settle or an extension. The future resolves to the result only if `is_awaited`."""
@@ -175,11 +174,11 @@ class SettleQueue:
         """Whether a settle was sent and is awaiting its response."""
         return bool(self._unanswered)
 
-    def next_frame(self) -> List[pb.SettleItem]:
+    def next_frame(self) -> list[pb.SettleItem]:
         """The items of the next frame. Adjacent tokens with the same action share a range."""
         now = time.monotonic()
-        items: List[pb.SettleItem] = []
-        last: Optional[Action] = None
+        items: list[pb.SettleItem] = []
+        last: Action | None = None
         details_count = 0
         for _ in range(limits.SETTLES_PER_FRAME):
             # Retried settles come first, then extensions, because they are more urgent than new settles.
@@ -198,12 +197,12 @@ class SettleQueue:
                 break
         return items
 
-    def requeue_unanswered(self) -> List[LeaseUpdate]:
+    def requeue_unanswered(self) -> list[LeaseUpdate]:
         """The stream broke: queues its pending settles again.
 
         Returns the results of those that were given up.
         """
-        updates: List[LeaseUpdate] = []
+        updates: list[LeaseUpdate] = []
         while self._unanswered:
             settle = self._unanswered.pop()
             if settle.sends < _SENDS_MAX:
@@ -218,13 +217,13 @@ class SettleQueue:
         for settle in self._unanswered:
             settle.sends = max(settle.sends, 2)
 
-    def apply_outcome(self, outcome: pb.SettleOutcome) -> List[LeaseUpdate]:
+    def apply_outcome(self, outcome: pb.SettleOutcome) -> list[LeaseUpdate]:
         """Applies an outcome.
 
         Each of its tokens resolves the first settle of that token. The server responds in order and skips
         unknown tokens, so earlier settles are resolved too: their leases have ended.
         """
-        updates: List[LeaseUpdate] = []
+        updates: list[LeaseUpdate] = []
         last = min(outcome.tokens.last, outcome.tokens.first + _OUTCOME_TOKENS_MAX - 1)
         for token in range(outcome.tokens.first, last + 1):
             if not any(settle.lease.token == token for settle in self._unanswered):
@@ -239,7 +238,7 @@ class SettleQueue:
     def lease_ended(self, token: int) -> None:
         """The server has ended the lease, so no settle of it was or will be applied."""
         for name in ("_unanswered", "_unsent"):
-            settles: Deque[_PendingSettle] = getattr(self, name)
+            settles: deque[_PendingSettle] = getattr(self, name)
             over = [settle for settle in settles if settle.lease.token == token]
             if over:
                 setattr(self, name, deque(settle for settle in settles if settle.lease.token != token))
@@ -249,7 +248,7 @@ class SettleQueue:
         if extension is not None:
             extension.resolve_lease_over()
 
-    def finish_unanswered(self) -> List[LeaseUpdate]:
+    def finish_unanswered(self) -> list[LeaseUpdate]:
         """The server has processed everything that was sent.
 
         The rest concerns leases that it no longer knows.
@@ -275,7 +274,7 @@ class SettleQueue:
         self._extensions.clear()
 
 
-def _add_to_frame(items: List[pb.SettleItem], last: Optional[Action], settle: _PendingSettle) -> Action:
+def _add_to_frame(items: list[pb.SettleItem], last: Action | None, settle: _PendingSettle) -> Action:
     """Adds `settle` to the frame, in the last range if its token is the next one."""
     token = settle.lease.token
     if not items or last != settle.action or settle.action.details:

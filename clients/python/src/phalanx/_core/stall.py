@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import time
-from typing import Optional
 
 
 class Stall:
@@ -12,7 +11,7 @@ class Stall:
 
     def __init__(self, limit: float) -> None:
         self._limit = limit
-        self._waiting_since: Optional[float] = None
+        self._waiting_since: float | None = None
 
     def set_waiting(self, is_waiting: bool) -> None:
         """Sets whether a reply is outstanding now."""

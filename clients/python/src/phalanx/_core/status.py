@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import enum
 from dataclasses import dataclass
-from typing import Dict, Optional, Tuple, Type
 
 import grpc
 import grpc.aio
@@ -39,7 +38,7 @@ class ErrorClass(enum.Enum):
 
 
 #: The meaning of each reason in docs/errors.
-REASONS: Dict[str, Tuple[ErrorClass, Type[errors.Error]]] = {
+REASONS: dict[str, tuple[ErrorClass, type[errors.Error]]] = {
     "INVALID_ARGUMENT": (ErrorClass.REFUSED, errors.Invalid),
     "INVALID": (ErrorClass.REFUSED, errors.Invalid),
     "QUEUE_NOT_FOUND": (ErrorClass.REFUSED, errors.QueueNotFound),
@@ -91,7 +90,7 @@ class Failure:
     #: Whether the node or the connection failed, not the request.
     transport: bool = False
     #: The retry delay that the server asked for, in seconds.
-    retry_after: Optional[float] = None
+    retry_after: float | None = None
 
 
 def stalled(address: str, after: float) -> Failure:
@@ -145,9 +144,9 @@ def from_rpc(error: grpc.aio.AioRpcError) -> Failure:
     return _from_foreign_status(error.code(), message, retry_after)
 
 
-def _details(error: grpc.aio.AioRpcError) -> Tuple[Optional[status_pb2.ErrorInfo], Optional[float]]:
-    info: Optional[status_pb2.ErrorInfo] = None
-    retry_after: Optional[float] = None
+def _details(error: grpc.aio.AioRpcError) -> tuple[status_pb2.ErrorInfo | None, float | None]:
+    info: status_pb2.ErrorInfo | None = None
+    retry_after: float | None = None
     for key, value in error.trailing_metadata() or ():
         if key != _DETAILS_KEY or not isinstance(value, bytes):
             continue
@@ -163,7 +162,7 @@ def _details(error: grpc.aio.AioRpcError) -> Tuple[Optional[status_pb2.ErrorInfo
     return info, retry_after
 
 
-def _from_reason(reason: str, message: str, retry_after: Optional[float]) -> Failure:
+def _from_reason(reason: str, message: str, retry_after: float | None) -> Failure:
     error_class, made = REASONS.get(reason, (ErrorClass.REFUSED, errors.Other))
     wait = retry_after
     if wait is None and issubclass(made, _TIMED):
@@ -171,7 +170,7 @@ def _from_reason(reason: str, message: str, retry_after: Optional[float]) -> Fai
     return Failure(made(message, reason=reason, retry_after=wait), error_class, retry_after=retry_after)
 
 
-def _from_foreign_status(code: grpc.StatusCode, message: str, retry_after: Optional[float]) -> Failure:
+def _from_foreign_status(code: grpc.StatusCode, message: str, retry_after: float | None) -> Failure:
     """A status from the transport, a proxy, or a server that is not Phalanx."""
     if code in (grpc.StatusCode.INVALID_ARGUMENT, grpc.StatusCode.OUT_OF_RANGE):
         return Failure(errors.Invalid(message), ErrorClass.REFUSED, retry_after=retry_after)

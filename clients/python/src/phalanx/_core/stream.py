@@ -8,7 +8,8 @@ from __future__ import annotations
 
 import asyncio
 import time
-from typing import Any, Awaitable, Callable, Generic, Optional, Union
+from collections.abc import Awaitable, Callable
+from typing import Any, Generic
 
 import grpc
 import grpc.aio
@@ -42,10 +43,10 @@ class OpenStream(Generic[Request, Response]):
         try:
             await self._call.write(frame)
             return True
-        except (grpc.aio.AioRpcError, asyncio.InvalidStateError, grpc.aio.UsageError):
+        except grpc.aio.AioRpcError, asyncio.InvalidStateError, grpc.aio.UsageError:
             return False
 
-    async def read(self) -> Union[Response, Failure, None]:
+    async def read(self) -> Response | Failure | None:
         """The next frame, or how the stream failed. `None` means the server ended it without an error."""
         try:
             frame: Any = await self._call.read()
@@ -53,12 +54,12 @@ class OpenStream(Generic[Request, Response]):
             return status.from_rpc(error)
         return None if frame is grpc.aio.EOF else frame
 
-    async def refusal(self) -> Optional[Failure]:
+    async def refusal(self) -> Failure | None:
         """Waits for the response headers. Returns the rejection, if the server rejected the call."""
         try:
             await self._call.initial_metadata()
             await asyncio.wait_for(asyncio.shield(asyncio.ensure_future(self._call.code())), REFUSAL_GRACE_S)
-        except asyncio.TimeoutError:
+        except TimeoutError:
             return None
         except grpc.aio.AioRpcError as error:
             return status.from_rpc(error)
@@ -74,15 +75,15 @@ async def connect(
     core: Core,
     queue: QueueKey,
     method: Method[Request, Response],
-    handshake: Callable[[OpenStream[Request, Response]], Awaitable[Optional[Failure]]],
-) -> Union[OpenStream[Request, Response], Failure]:
+    handshake: Callable[[OpenStream[Request, Response]], Awaitable[Failure | None]],
+) -> OpenStream[Request, Response] | Failure:
     """Opens a stream on the best node and performs the handshake.
 
     Reports success or failure to the router.
     """
     target = await core.router.target(queue, core.login)
     limit = core.router.patience.stall_timeout()
-    stream: Optional[OpenStream[Request, Response]] = None
+    stream: OpenStream[Request, Response] | None = None
     try:
         stream = OpenStream(target, await target.stream(method, core.login))
         failure = await asyncio.wait_for(handshake(stream), limit)
@@ -90,7 +91,7 @@ async def connect(
         failure = status.not_connected(target.address)
     except TooManyCalls:
         failure = status.too_many_calls(target.address)
-    except asyncio.TimeoutError:
+    except TimeoutError:
         failure = core.router.patience.stream_stalled(target.address, limit)
     except BaseException:
         if stream is not None:
@@ -107,7 +108,7 @@ async def connect(
 
 
 async def open_first(
-    attempt: Callable[[], Awaitable[Union[OpenStream[Request, Response], Failure]]], deadline: float
+    attempt: Callable[[], Awaitable[OpenStream[Request, Response] | Failure]], deadline: float
 ) -> OpenStream[Request, Response]:
     """Opens the first stream, which shows whether the queue can be used."""
     end = time.monotonic() + deadline
@@ -116,7 +117,7 @@ async def open_first(
     while True:
         try:
             outcome = await asyncio.wait_for(attempt(), max(end - time.monotonic(), 0.001))
-        except asyncio.TimeoutError:
+        except TimeoutError:
             raise last from None
         if isinstance(outcome, OpenStream):
             return outcome

@@ -10,8 +10,8 @@ from __future__ import annotations
 import asyncio
 import time
 from collections import deque
+from collections.abc import Iterator
 from dataclasses import dataclass, field
-from typing import Deque, Iterator, List, Optional, Tuple
 
 from phalanx import errors, limits
 from phalanx._core.confirmation import Confirmation, UnreportedErrors
@@ -41,7 +41,7 @@ class WindowLimits:
 class Item:
     """The messages of one `enqueue` call, and the future that its caller has."""
 
-    messages: List[pb.Message]
+    messages: list[pb.Message]
     bytes: int
     #: Whether it is a single message. It may then share a batch, and its confirmation is one `Sent`, not a
     #: list.
@@ -73,7 +73,7 @@ class Batch:
     """Messages that are sent under one batch number."""
 
     number: int
-    items: List[Item] = field(default_factory=list)
+    items: list[Item] = field(default_factory=list)
     bytes: int = 0
     #: Whether it was sent on a stream that ended without a reply to it.
     outcome_unknown: bool = False
@@ -94,7 +94,7 @@ class Batch:
         return pb.ProducerBatch(number=self.number, messages=messages, mandatory=mandatory)
 
 
-def check(messages: List[pb.Message]) -> int:
+def check(messages: list[pb.Message]) -> int:
     """Rejects a batch that no queue accepts, before it gets a number. Returns its size, in bytes."""
     if not messages:
         raise errors.Invalid("a batch needs at least one message")
@@ -115,8 +115,8 @@ class Window:
         self.bounds = bounds
         self.producer_id = producer_id
         self.next_number = 1
-        self.unsent: Deque[Item] = deque()
-        self.in_flight: Deque[Batch] = deque()
+        self.unsent: deque[Item] = deque()
+        self.in_flight: deque[Batch] = deque()
         #: How many batches of `in_flight` were sent on the current stream.
         self.sent_count = 0
         self.coalesce = bounds.coalesce
@@ -127,17 +127,17 @@ class Window:
         self.next_ordinal = 0
         self.unreported_errors = UnreportedErrors()
         #: The error that stopped the producer, with `stop_on_refusal`.
-        self.stopped: Optional[errors.ProducerStopped] = None
+        self.stopped: errors.ProducerStopped | None = None
         self.closed = False
 
-    def item(self, messages: List[pb.Message], single: bool, size: Optional[int] = None) -> Item:
+    def item(self, messages: list[pb.Message], single: bool, size: int | None = None) -> Item:
         """Creates an item. `size` is given if it was checked before. Must be called on the event loop."""
         size = check(messages) if size is None else size
         seal(messages, self.bounds.sealed_for)
         future = Confirmation(loop=asyncio.get_running_loop())
         return Item(messages, size, single, time.monotonic() + self.bounds.send_deadline, future)
 
-    def has_room(self, messages: int, size: int, ahead: Tuple[int, int] = (0, 0)) -> bool:
+    def has_room(self, messages: int, size: int, ahead: tuple[int, int] = (0, 0)) -> bool:
         """Whether the window has room for this much more, in addition to `ahead` (messages, bytes).
 
         One item is always allowed. Other threads may call this.
@@ -197,7 +197,7 @@ class Window:
 
         It contains resent batches first, and then waiting messages, up to the size of a frame.
         """
-        batches: List[pb.ProducerBatch] = []
+        batches: list[pb.ProducerBatch] = []
         size = 0
         while size < limits.FRAME_BYTES and self.has_batch_to_send:
             if self.sent_count == len(self.in_flight):
@@ -264,7 +264,7 @@ class Window:
         if self.bounds.stop_on_refusal and self.stopped is None:
             self.stopped = errors.ProducerStopped(f"an earlier message failed: {error}", first=error)
 
-    def oldest_unresolved(self) -> Optional[Item]:
+    def oldest_unresolved(self) -> Item | None:
         """The first item that is not resolved."""
         for batch in self.in_flight:
             for item in batch.items:

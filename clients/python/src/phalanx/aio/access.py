@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from datetime import datetime
-from typing import Iterable, Optional
 
 from phalanx._core import rpc
 from phalanx._core.call import Core, Idempotency
@@ -32,7 +32,7 @@ class AccessAdmin:
         return AccessCheck(check.subject, check.is_enforced, tuple(map(AccessDecision.from_wire, check.decisions)))
 
     async def read_audit(
-        self, name: str = "", *, subject: str = "", before: Optional[datetime] = None, limit: int = 100
+        self, name: str = "", *, subject: str = "", before: datetime | None = None, limit: int = 100
     ) -> AuditPage:
         """Returns the newest entries of the audit log, which the nodes keep in memory.
 

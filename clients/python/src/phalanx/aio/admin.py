@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
-from typing import Iterable, Iterator, List, Optional, Tuple
 
 from phalanx import errors, limits
 from phalanx._core import calls, rpc
@@ -59,10 +59,10 @@ class Admin(AccessAdmin, TopicAdmin, BindingAdmin, PeekAdmin, StatsAdmin):
     async def create_queue(
         self,
         name: str,
-        settings: Optional[QueueSettings] = None,
+        settings: QueueSettings | None = None,
         *,
         colocate_with: str = "",
-        annotations: Optional[AnnotationsLike] = None,
+        annotations: AnnotationsLike | None = None,
         owner: str = "",
     ) -> Queue:
         """Creates a queue. If a queue with the same name and settings already exists, returns that one.
@@ -91,8 +91,8 @@ class Admin(AccessAdmin, TopicAdmin, BindingAdmin, PeekAdmin, StatsAdmin):
         name: str,
         settings: QueueSettings,
         *,
-        if_version: Optional[int] = None,
-        annotations: Optional[AnnotationsLike] = None,
+        if_version: int | None = None,
+        annotations: AnnotationsLike | None = None,
     ) -> Queue:
         """Replaces all settings of a queue. With `if_version`, only if the queue still has that version.
 
@@ -189,7 +189,7 @@ class Admin(AccessAdmin, TopicAdmin, BindingAdmin, PeekAdmin, StatsAdmin):
             redriven += response.redriven
         return redriven
 
-    async def _redrive_some(self, name: str, uid: int, sequences: List[int]) -> pb.RedriveResponse:
+    async def _redrive_some(self, name: str, uid: int, sequences: list[int]) -> pb.RedriveResponse:
         request = pb.RedriveRequest(namespace=self._namespace, name=name, sequences=sequences, uid=uid)
         return await self._core.call(rpc.REDRIVE, request, Idempotency.NOT_IDEMPOTENT, QueueKey(self._namespace, name))
 
@@ -197,9 +197,9 @@ class Admin(AccessAdmin, TopicAdmin, BindingAdmin, PeekAdmin, StatsAdmin):
         self,
         name: str,
         action: str = "count",
-        which: Optional[Selection] = None,
+        which: Selection | None = None,
         *,
-        to: Optional[str] = None,
+        to: str | None = None,
     ) -> SelectionProgress:
         """Applies an action to selected messages of a queue. Returns the counts.
 
@@ -264,7 +264,7 @@ class Admin(AccessAdmin, TopicAdmin, BindingAdmin, PeekAdmin, StatsAdmin):
         return max([info.next_sequence, *(newest.sequence + 1 for newest in page.messages)])
 
     async def sift(
-        self, name: str, action: str = "count", which: Optional[Selection] = None, *, to: Optional[str] = None
+        self, name: str, action: str = "count", which: Selection | None = None, *, to: str | None = None
     ) -> SelectionProgress:
         """An alias of :meth:`run_on_selection`, kept for compatibility."""
         return await self.run_on_selection(name, action, which, to=to)
@@ -289,7 +289,7 @@ class Admin(AccessAdmin, TopicAdmin, BindingAdmin, PeekAdmin, StatsAdmin):
             rpc.DELETE_SCHEDULE, request, Idempotency.NOT_IDEMPOTENT, QueueKey(self._namespace, queue)
         )
 
-    async def schedules(self, queue: str) -> List[ScheduleInfo]:
+    async def schedules(self, queue: str) -> list[ScheduleInfo]:
         """Returns the schedules of a queue, sorted by name. Linearizable."""
         request = pb.ListSchedulesRequest(namespace=self._namespace, queue=queue)
         response = await self._core.call(
@@ -312,7 +312,7 @@ class Admin(AccessAdmin, TopicAdmin, BindingAdmin, PeekAdmin, StatsAdmin):
         request = pb.DeletePolicyRequest(namespace=self._namespace, name=name)
         await self._core.call(rpc.DELETE_POLICY, request, Idempotency.NOT_IDEMPOTENT)
 
-    async def policies(self) -> List[Policy]:
+    async def policies(self) -> list[Policy]:
         """Returns the policies of the namespace, sorted by name. Linearizable."""
         request = pb.ListPoliciesRequest(namespace=self._namespace)
         response = await self._core.call(rpc.LIST_POLICIES, request, Idempotency.READ_ONLY)
@@ -324,13 +324,13 @@ class Admin(AccessAdmin, TopicAdmin, BindingAdmin, PeekAdmin, StatsAdmin):
         info = await self._core.call(rpc.GET_QUEUE, request, Idempotency.READ_ONLY, QueueKey(self._namespace, name))
         return QueueInfo.from_wire(info)
 
-    async def list_queues_page(self, page_size: int = 100, page_token: str = "") -> Tuple[List[Queue], str]:
+    async def list_queues_page(self, page_size: int = 100, page_token: str = "") -> tuple[list[Queue], str]:
         """Returns a page of queues, sorted by name, and the next page token (empty on the last page)."""
         request = pb.ListQueuesRequest(namespace=self._namespace, page_size=page_size, page_token=page_token)
         response = await self._core.call(rpc.LIST_QUEUES, request, Idempotency.READ_ONLY)
         return [Queue.from_wire(queue) for queue in response.queues], response.next_page_token
 
-    async def list_queues(self) -> List[Queue]:
+    async def list_queues(self) -> list[Queue]:
         """Returns all queues of the namespace, sorted by name."""
         queues, token = await self.list_queues_page(limits.PAGE_SIZE)
         while token:
@@ -338,7 +338,7 @@ class Admin(AccessAdmin, TopicAdmin, BindingAdmin, PeekAdmin, StatsAdmin):
             queues += page
         return queues
 
-    async def status(self, address: Optional[str] = None) -> ClusterStatus:
+    async def status(self, address: str | None = None) -> ClusterStatus:
         """Returns the nodes, Raft groups and leaders, as seen by the node at `address` or by any node."""
         target = None if address is None else self._core.router.target_at(address)
         return ClusterStatus.from_wire(
@@ -358,7 +358,7 @@ class Admin(AccessAdmin, TopicAdmin, BindingAdmin, PeekAdmin, StatsAdmin):
             raise errors.Other(message, reason="UNSUPPORTED")
         return ClusterStatus.from_wire(status)
 
-    async def standbys(self) -> List[StandbyNode]:
+    async def standbys(self) -> list[StandbyNode]:
         """Returns the standby nodes and their lag. Works with both cluster members and standby nodes."""
         response = await self._core.call(rpc.GET_STANDBYS, pb.GetStandbysRequest(), Idempotency.READ_ONLY)
         return [StandbyNode.from_wire(node) for node in response.nodes]
@@ -415,7 +415,7 @@ class Admin(AccessAdmin, TopicAdmin, BindingAdmin, PeekAdmin, StatsAdmin):
         if now.shard != shard:
             raise errors.Invalid(now.failure or "the move was superseded by another one")
 
-    async def balance_queues(self, enabled: bool, *, queue: Optional[str] = None) -> None:
+    async def balance_queues(self, enabled: bool, *, queue: str | None = None) -> None:
         """Enables or disables automatic balancing for the cluster or one queue. Requires feature level 9."""
         if queue == "":
             raise errors.Invalid("the name of the queue is empty")

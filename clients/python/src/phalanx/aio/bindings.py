@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from typing import List, Optional
-
 from phalanx import limits
 from phalanx._core import rpc
 from phalanx._core.call import Idempotency
@@ -23,10 +21,10 @@ class BindingAdmin(VersionedChanges):
         topic: str,
         name: str,
         target: str,
-        conditions: Optional[Conditions] = None,
+        conditions: Conditions | None = None,
         *,
-        start: Optional[Place] = None,
-        annotations: Optional[AnnotationsLike] = None,
+        start: Place | None = None,
+        annotations: AnnotationsLike | None = None,
     ) -> Binding:
         """Creates a binding, which forwards messages of a topic to a queue or topic, each once and in order.
 
@@ -52,8 +50,8 @@ class BindingAdmin(VersionedChanges):
         name: str,
         conditions: Conditions,
         *,
-        if_version: Optional[int] = None,
-        annotations: Optional[AnnotationsLike] = None,
+        if_version: int | None = None,
+        annotations: AnnotationsLike | None = None,
     ) -> Binding:
         """Replaces the conditions of a binding, for messages that are published from then on.
 
@@ -93,9 +91,9 @@ class BindingAdmin(VersionedChanges):
         info = await self._core.call(rpc.GET_BINDING, request, Idempotency.READ_ONLY, QueueKey(self._namespace, topic))
         return BindingInfo.from_wire(info)
 
-    async def list_bindings(self, topic: str) -> List[Binding]:
+    async def list_bindings(self, topic: str) -> list[Binding]:
         """Returns all bindings of a topic, sorted by name."""
-        bindings: List[Binding] = []
+        bindings: list[Binding] = []
         token = ""
         while True:
             request = pb.ListBindingsRequest(

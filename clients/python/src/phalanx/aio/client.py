@@ -6,8 +6,8 @@ import asyncio
 import copy
 import logging
 import weakref
+from collections.abc import Callable, Iterable, Sequence
 from types import TracebackType
-from typing import Callable, Iterable, List, Optional, Sequence, Tuple, Type, Union
 
 import grpc
 
@@ -43,7 +43,7 @@ from phalanx.message import Message, MessageLike, Sent, all_to_wire, is_whole, s
 from phalanx.v1 import admin_pb2, messages_pb2
 
 _log = logging.getLogger("phalanx")
-_Worker = Union[AnyProducer, AnyConsumer, AnyCredit, ReceiverWorker]
+_Worker = AnyProducer | AnyConsumer | AnyCredit | ReceiverWorker
 
 
 class Client(HoldCalls):
@@ -84,9 +84,9 @@ class Client(HoldCalls):
         connect_timeout: float = limits.CONNECT_TIMEOUT_S,
         stall_timeout: float = limits.STALL_TIMEOUT_S,
         go_to_leader: bool = True,
-        credentials: Optional[grpc.ChannelCredentials] = None,
-        user: Optional[Tuple[str, str]] = None,
-        token: Optional[Callable[[], str]] = None,
+        credentials: grpc.ChannelCredentials | None = None,
+        user: tuple[str, str] | None = None,
+        token: Callable[[], str] | None = None,
         checksums: bool = False,
         calls_per_connection: int = limits.CALLS_PER_CONNECTION,
     ) -> None:
@@ -116,8 +116,8 @@ class Client(HoldCalls):
         self.admin = Admin(core, self.namespace)
         #: The record store: small key-value entries that programs share through the cluster.
         self.records = Records(core, self.namespace)
-        self._requester: Optional[Requester] = None
-        self._requester_lock: Optional[asyncio.Lock] = None
+        self._requester: Requester | None = None
+        self._requester_lock: asyncio.Lock | None = None
 
     def with_token(self, token: Callable[[], str]) -> Client:
         """Returns a client that authenticates with a signed token, and is otherwise like this one.
@@ -134,7 +134,7 @@ class Client(HoldCalls):
         """Returns a client that authenticates with a user name and password. See :meth:`with_token`."""
         return self._for_caller((name, password), None)
 
-    def _for_caller(self, user: Optional[Tuple[str, str]], token: Optional[Callable[[], str]]) -> Client:
+    def _for_caller(self, user: tuple[str, str] | None, token: Callable[[], str] | None) -> Client:
         is_encrypted = self._core.settings.credentials is not None
         login = rpc.login(user, token, is_encrypted, self._addresses)
         other = copy.copy(self)
@@ -168,12 +168,12 @@ class Client(HoldCalls):
         return await self.connect()
 
     async def __aexit__(
-        self, kind: Optional[Type[BaseException]], error: Optional[BaseException], trace: Optional[TracebackType]
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
         await self.close()
 
     async def send(
-        self, queue: str, message: MessageLike, *, request_id: Optional[bytes] = None, mandatory: bool = False
+        self, queue: str, message: MessageLike, *, request_id: bytes | None = None, mandatory: bool = False
     ) -> Sent:
         """Sends one message in a single call. See :meth:`send_batch`."""
         return (await self.send_batch(queue, [message], request_id=request_id, mandatory=mandatory))[0]
@@ -183,9 +183,9 @@ class Client(HoldCalls):
         queue: str,
         messages: Iterable[MessageLike],
         *,
-        request_id: Optional[bytes] = None,
+        request_id: bytes | None = None,
         mandatory: bool = False,
-    ) -> List[Sent]:
+    ) -> list[Sent]:
         """Sends a batch to a queue or topic in a single call. Returns one result for each message.
 
         The batch is appended atomically and in order. The call is retried until its deadline with the same
@@ -205,7 +205,7 @@ class Client(HoldCalls):
 
     async def send_numbered(
         self, queue: str, messages: Iterable[MessageLike], *, producer_id: bytes, number: int
-    ) -> List[Sent]:
+    ) -> list[Sent]:
         """Sends a batch of 1 to 1,024 messages idempotently, with a producer id and number that you persist.
 
         Retrying the call, even from another process, does not send again. The queue remembers a producer
@@ -223,7 +223,7 @@ class Client(HoldCalls):
         batch = messages_pb2.ProducerBatch(number=number, messages=wire)
         return await numbered.send(self._core, self._key(queue), producer_id, batch)
 
-    async def cancel_scheduled(self, queue: str, sequences: Iterable[int]) -> List[int]:
+    async def cancel_scheduled(self, queue: str, sequences: Iterable[int]) -> list[int]:
         """Cancels delayed messages of a queue or topic that are not due yet.
 
         Returns the sequences of the cancelled messages. The others were already due or gone. Requires only
@@ -238,8 +238,8 @@ class Client(HoldCalls):
         *,
         max_messages: int = 1,
         wait: float = 0.0,
-        lease: Optional[float] = None,
-        request_id: Optional[bytes] = None,
+        lease: float | None = None,
+        request_id: bytes | None = None,
         auto_ack: bool = False,
         sequences: Iterable[int] = (),
         held_group: bool = False,
@@ -249,7 +249,7 @@ class Client(HoldCalls):
         dead_letter_at_receive: bool = False,
         renew_on_repeat: bool = False,
         expire_deferred: bool = False,
-    ) -> List[ReceivedMessage]:
+    ) -> list[ReceivedMessage]:
         """Receives messages as the consumer `consumer_id` in a single call, and returns them as plain data.
 
         Use this in programs such as gateways, where a message may be settled minutes later and by another
@@ -310,7 +310,7 @@ class Client(HoldCalls):
                 _log.debug("cannot return corrupt messages, which are redelivered when their leases end: %s", error)
         return [ReceivedMessage.from_wire(one, response.ready) for one in deliveries if one.token not in damaged]
 
-    async def settle_as(self, queue: str, consumer_id: bytes, items: Iterable[SettleItem]) -> List[SettleOutcome]:
+    async def settle_as(self, queue: str, consumer_id: bytes, items: Iterable[SettleItem]) -> list[SettleOutcome]:
         """Settles deliveries that the consumer `consumer_id` received. Returns one outcome for each item.
 
         Use this when you have only the token of a delivery, for example because another process received it.
@@ -328,7 +328,7 @@ class Client(HoldCalls):
         *,
         window: int = limits.PRODUCER_WINDOW_MESSAGES,
         window_bytes: int = limits.PRODUCER_WINDOW_BYTES,
-        coalesce: Optional[int] = None,
+        coalesce: int | None = None,
         send_deadline: float = limits.SEND_DEADLINE_S,
         open_deadline: float = limits.OPEN_DEADLINE_S,
         mandatory: bool = False,
@@ -378,10 +378,10 @@ class Client(HoldCalls):
         *,
         window: int = limits.CONSUMER_WINDOW_MESSAGES,
         window_bytes: int = limits.CONSUMER_WINDOW_BYTES,
-        lease: Optional[float] = None,
+        lease: float | None = None,
         name: str = "",
-        consumer_id: Optional[bytes] = None,
-        max_processing: Optional[float] = limits.MAX_PROCESSING_S,
+        consumer_id: bytes | None = None,
+        max_processing: float | None = limits.MAX_PROCESSING_S,
         settle_deadline: float = limits.SETTLE_DEADLINE_S,
         open_deadline: float = limits.OPEN_DEADLINE_S,
         priority: int = 0,
@@ -451,12 +451,12 @@ class Client(HoldCalls):
         self,
         queue: str,
         *,
-        consumer_id: Optional[bytes] = None,
+        consumer_id: bytes | None = None,
         held_group: bool = False,
         selector: str = "",
         window: int = limits.CONSUMER_WINDOW_MESSAGES,
         window_bytes: int = limits.CONSUMER_WINDOW_BYTES,
-        lease: Optional[float] = None,
+        lease: float | None = None,
         name: str = "",
         open_deadline: float = limits.OPEN_DEADLINE_S,
     ) -> CreditStream:
@@ -492,7 +492,7 @@ class Client(HoldCalls):
         return CreditStream(await with_parts(self._core, key, open_worker))
 
     def receiver(
-        self, queue: str, *, lease: Optional[float] = None, auto_ack: bool = False, selector: str = ""
+        self, queue: str, *, lease: float | None = None, auto_ack: bool = False, selector: str = ""
     ) -> Receiver:
         """Creates a receiver, which polls with unary calls instead of a stream.
 

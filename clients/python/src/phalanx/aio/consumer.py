@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 from types import TracebackType
-from typing import Optional, Type
 
 from phalanx._core.lease import ReturnReason
 from phalanx._core.parts.consumer import AnyConsumer
@@ -61,7 +60,7 @@ class Delivery(BaseDelivery):
         """
         await self.reject_nowait(cause, headers)
 
-    async def extend(self, lease: Optional[float] = None) -> None:
+    async def extend(self, lease: float | None = None) -> None:
         """Extends the lease to `lease` seconds from now, or by its original duration if `lease` is `None`.
 
         A consumer extends leases automatically, so its deliveries need this only beyond ``max_processing``.
@@ -117,7 +116,7 @@ class Consumer:
         """Whether the consumer has ended, so that no more deliveries will arrive."""
         return self._worker.in_flight.has_ended or self._worker.in_flight.is_closing
 
-    async def next(self, timeout: Optional[float] = None) -> Optional[Delivery]:
+    async def next(self, timeout: float | None = None) -> Delivery | None:
         """Returns the next delivery, or `None` if none arrives within `timeout` seconds or the consumer has
         ended.
         """
@@ -156,6 +155,6 @@ class Consumer:
         return self
 
     async def __aexit__(
-        self, kind: Optional[Type[BaseException]], error: Optional[BaseException], trace: Optional[TracebackType]
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
         await self.close()

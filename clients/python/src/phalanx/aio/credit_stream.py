@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import time
-from typing import List, Optional
 
 from phalanx import errors, limits
 from phalanx._core.parts import unary
@@ -33,7 +32,7 @@ class CreditStream:
         self._worker.credit += messages
         self._worker.changed.notify_waiters()
 
-    async def next(self, timeout: Optional[float] = None) -> List[ReceivedMessage]:
+    async def next(self, timeout: float | None = None) -> list[ReceivedMessage]:
         """Returns the buffered messages. Waits up to `timeout` seconds for the first, by default forever."""
         end = None if timeout is None else time.monotonic() + timeout
         while self._worker.error is None:
@@ -44,7 +43,7 @@ class CreditStream:
             await self._worker.changed.wait(left)
         raise self._worker.error
 
-    async def drain(self) -> List[ReceivedMessage]:
+    async def drain(self) -> list[ReceivedMessage]:
         """Spends the credit on messages that are ready, discards the rest of it, and returns all buffered
         messages.
         """
@@ -62,9 +61,9 @@ class CreditStream:
         try:
             if self._worker.error is None:
                 await asyncio.wait_for(self._release_rest(), limits.CLOSE_DEADLINE_S)
-        except (errors.HoldLost, errors.QueueGone, errors.QueueNotFound):
+        except errors.HoldLost, errors.QueueGone, errors.QueueNotFound:
             pass  # The leases have ended with it.
-        except asyncio.TimeoutError:
+        except TimeoutError:
             raise errors.OutcomeUnknown("closing the consumer timed out") from None
         finally:
             await self._worker.abort()

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import time
-from typing import Optional, Union
 
 from phalanx import errors, limits
 from phalanx._core import rpc
@@ -26,11 +25,11 @@ class HoldCalls:
         self,
         queue: str,
         consumer_id: bytes,
-        group: Union[bytes, str, None] = None,
+        group: bytes | str | None = None,
         *,
-        lease: Optional[float] = None,
+        lease: float | None = None,
         wait: float = 0.0,
-    ) -> Optional[GroupHold]:
+    ) -> GroupHold | None:
         """Locks an ordering group for a consumer, until the consumer releases the hold or fails to renew it.
 
         Returns `None` if no group was free in time. Receive with ``held_group=True``.

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from datetime import datetime
-from typing import List, Optional, Union
 
 from phalanx import errors, limits
 from phalanx._core import rpc
@@ -24,12 +23,12 @@ class PeekAdmin(VersionedChanges):
     async def peek(
         self,
         name: str,
-        which: Optional[Selection] = None,
+        which: Selection | None = None,
         *,
         from_sequence: int = 0,
         max_messages: int = 10,
         newest_first: bool = False,
-        body_bytes_max: Optional[int] = None,
+        body_bytes_max: int | None = None,
     ) -> PeekPage:
         """Reads a page of messages without receiving them: nothing is leased, counted or reordered.
 
@@ -57,7 +56,7 @@ class PeekAdmin(VersionedChanges):
         messages = tuple(Peeked.from_wire(one) for one in response.messages)
         return PeekPage(messages, response.next_sequence or None, response.looked_at)
 
-    async def group_state(self, name: str, group: Union[bytes, str]) -> GroupState:
+    async def group_state(self, name: str, group: bytes | str) -> GroupState:
         """Reads the state and the holder of an ordering group. Requires feature level 9."""
         request = messages_pb2.GetGroupStateRequest(
             namespace=self._namespace,
@@ -69,8 +68,8 @@ class PeekAdmin(VersionedChanges):
         return GroupState(found.state, found.holder or None)
 
     async def group_keys(
-        self, name: str, most: int = limits.PAGE_SIZE, *, state_updated_after: Optional[datetime] = None
-    ) -> List[bytes]:
+        self, name: str, most: int = limits.PAGE_SIZE, *, state_updated_after: datetime | None = None
+    ) -> list[bytes]:
         """Returns up to `most` ordering keys that have messages or a state.
 
         With `state_updated_after`, returns only keys whose state was set after that time.
@@ -82,7 +81,7 @@ class PeekAdmin(VersionedChanges):
             state_updated_after_ms=_unix_ms(state_updated_after) or None,
         )
         queue = QueueKey(self._namespace, name)
-        keys: List[bytes] = []
+        keys: list[bytes] = []
         while True:
             page = await self._core.call(rpc.LIST_GROUP_KEYS, request, Idempotency.READ_ONLY, queue)
             keys += page.keys
@@ -90,7 +89,7 @@ class PeekAdmin(VersionedChanges):
                 return keys[:most]
             request.page_token = page.next_page_token
 
-    async def oldest_groups(self, name: str, most: int = 20) -> List[OrderingGroup]:
+    async def oldest_groups(self, name: str, most: int = 20) -> list[OrderingGroup]:
         """Returns up to 1,000 ordering groups, sorted by the age of their first message, oldest first.
 
         Older nodes cannot sort groups. With them, the result is the oldest among the first 10,000 groups.

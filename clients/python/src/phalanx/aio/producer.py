@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Iterable
 from types import TracebackType
-from typing import Iterable, List, Optional, Type
 
 from phalanx._core.parts.producer import AnyProducer
 from phalanx.message import MessageLike, Sent, all_to_wire, to_wire
@@ -39,7 +39,7 @@ class Producer:
         """
         return await self._worker.enqueue([to_wire(message)], True)
 
-    async def enqueue_batch(self, messages: Iterable[MessageLike]) -> asyncio.Future[List[Sent]]:
+    async def enqueue_batch(self, messages: Iterable[MessageLike]) -> asyncio.Future[list[Sent]]:
         """Adds a batch of 1 to 1,024 messages and up to 20 MiB.
 
         The queue appends the batch atomically. Otherwise like :meth:`enqueue`.
@@ -67,7 +67,7 @@ class Producer:
         return self
 
     async def __aexit__(
-        self, kind: Optional[Type[BaseException]], error: Optional[BaseException], trace: Optional[TracebackType]
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
         if error is None:
             await self.close()

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from types import TracebackType
-from typing import List, Optional, Sequence, Type
 
 from phalanx._core.receiver_worker import ReceiverWorker
 from phalanx.aio.consumer import Delivery
@@ -23,7 +23,7 @@ class Receiver:
         """The id under which the receiver holds its leases, 16 bytes."""
         return self._worker.consumer_id
 
-    async def receive(self, max_messages: int = 1, wait: float = 0.0) -> List[Delivery]:
+    async def receive(self, max_messages: int = 1, wait: float = 0.0) -> list[Delivery]:
         """Leases up to `max_messages` (1 to 1,024) messages. Waits up to `wait` seconds for the first one.
 
         Returns an empty list if none arrives. The call is retried with the same request id, so the messages
@@ -35,7 +35,7 @@ class Receiver:
         received = await self._worker.receive(max_messages, wait)
         return [Delivery(delivery, lease, self._worker) for delivery, lease in received]
 
-    async def receive_parked(self, sequences: Sequence[int]) -> List[Delivery]:
+    async def receive_parked(self, sequences: Sequence[int]) -> list[Delivery]:
         """Leases parked messages by their sequences.
 
         Messages are parked when they were deferred or have exhausted their delivery attempts. Messages that
@@ -53,6 +53,6 @@ class Receiver:
         return self
 
     async def __aexit__(
-        self, kind: Optional[Type[BaseException]], error: Optional[BaseException], trace: Optional[TracebackType]
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
         await self.close()

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+import builtins
 import time
 from collections import deque
-from typing import Awaitable, Callable, Deque, List, Optional, Union
+from collections.abc import Awaitable, Callable
 
 import grpc.aio
 
@@ -36,13 +37,13 @@ class Records:
         self._core = core
         self._namespace = namespace
 
-    async def get(self, kind: str, key: str) -> Optional[Record]:
+    async def get(self, kind: str, key: str) -> Record | None:
         """Returns a record, or `None` if it does not exist. Linearizable."""
         request = pb.GetRecordRequest(namespace=self._namespace, kind=kind, key=key)
         response = await self._core.call(rpc.GET_RECORD, request, Idempotency.READ_ONLY)
         return Record.from_wire(response.record) if response.HasField("record") else None
 
-    async def put(self, kind: str, key: str, value: Union[bytes, str], *, if_version: Optional[int] = None) -> int:
+    async def put(self, kind: str, key: str, value: bytes | str, *, if_version: int | None = None) -> int:
         """Creates or replaces a record. Returns its new version.
 
         :param if_version: write only if the record has this version. With 0, write only if it does not exist.
@@ -58,7 +59,7 @@ class Records:
 
         return await self._change(kind, key, if_version, attempt)
 
-    async def delete(self, kind: str, key: str, *, if_version: Optional[int] = None) -> None:
+    async def delete(self, kind: str, key: str, *, if_version: int | None = None) -> None:
         """Deletes a record. If there is no such record, does nothing.
 
         :param if_version: delete only if the record has this version.
@@ -74,7 +75,7 @@ class Records:
         await self._change(kind, key, if_version, attempt)
 
     async def _change(
-        self, kind: str, key: str, if_version: Optional[int], attempt: Callable[[int], Awaitable[int]]
+        self, kind: str, key: str, if_version: int | None, attempt: Callable[[int], Awaitable[int]]
     ) -> int:
         """Changes a record. `attempt` gets the version that it replaces.
 
@@ -105,7 +106,7 @@ class Records:
         page = await self._core.call(rpc.LIST_RECORDS, request, Idempotency.READ_ONLY)
         return RecordPage([Record.from_wire(one) for one in page.records], page.next_page_token, page.version)
 
-    async def list(self, kind: str = "", prefix: str = "") -> List[Record]:
+    async def list(self, kind: str = "", prefix: str = "") -> builtins.list[Record]:
         """Returns all records of a kind whose keys start with `prefix`, by key. See :meth:`list_page`."""
         page = await self.list_page(kind, prefix, limits.PAGE_SIZE)
         records = page.records
@@ -136,13 +137,13 @@ class RecordWatch:
         self._core = core
         #: Names the version up to which the program has, or will get, all changes.
         self._request = request
-        self._stream: Optional[_Stream] = None
+        self._stream: _Stream | None = None
         #: Whether the node of the stream has responded.
         self._has_response = False
-        self._unread: Deque[RecordChange] = deque()
+        self._unread: deque[RecordChange] = deque()
         self._backoff = Backoff()
         #: When the first attempts end. `None` means a node has responded.
-        self._give_up_at: Optional[float] = time.monotonic() + core.settings.request_deadline
+        self._give_up_at: float | None = time.monotonic() + core.settings.request_deadline
         self._is_over = False
 
     def __aiter__(self) -> RecordWatch:
@@ -154,7 +155,7 @@ class RecordWatch:
             raise StopAsyncIteration
         return change
 
-    async def next(self) -> Optional[RecordChange]:
+    async def next(self) -> RecordChange | None:
         """Returns the next change, or `None` if the watch was closed."""
         while not self._unread:
             if self._is_over:
@@ -184,7 +185,7 @@ class RecordWatch:
             self._stream.end()
             self._stream = None
 
-    async def _next_frame(self) -> Union[pb.WatchRecordsResponse, Failure]:
+    async def _next_frame(self) -> pb.WatchRecordsResponse | Failure:
         if self._stream is None:
             opened = await self._open()
             if isinstance(opened, Failure):
@@ -196,7 +197,7 @@ class RecordWatch:
         limit = None if self._has_response else self._core.settings.stall_timeout * 2
         try:
             frame = await asyncio.wait_for(stream.read(), limit)
-        except asyncio.TimeoutError:
+        except TimeoutError:
             frame = status.stalled(stream.target.address, limit or 0.0)
         if frame is None:
             frame = status.stream_ended(stream.target.address)
@@ -205,7 +206,7 @@ class RecordWatch:
             self._core.router.record_failure(stream.target)
         return frame
 
-    async def _open(self) -> Union[_Stream, Failure]:
+    async def _open(self) -> _Stream | Failure:
         if self._core.router.closed:
             raise errors.Closed("the client was closed")
         target = self._core.router.any_node(self._core.login)
@@ -219,7 +220,7 @@ class RecordWatch:
         try:
             await call.write(self._request)
             await call.done_writing()
-        except (grpc.aio.AioRpcError, asyncio.InvalidStateError, grpc.aio.UsageError):
+        except grpc.aio.AioRpcError, asyncio.InvalidStateError, grpc.aio.UsageError:
             pass  # the call has ended, and reading from it returns the reason
         return OpenStream(target, call)
 

@@ -5,7 +5,8 @@ from __future__ import annotations
 import asyncio
 import functools
 import logging
-from typing import TYPE_CHECKING, Awaitable, Callable, Dict, Optional, Set, Union
+from collections.abc import Awaitable, Callable
+from typing import TYPE_CHECKING
 
 from phalanx import errors, limits
 from phalanx._core.call import random_id
@@ -32,7 +33,7 @@ class Requester:
         self._client = client
         self._queue = queue
         self._consumer = consumer
-        self._waiting: Dict[str, asyncio.Future[Message]] = {}
+        self._waiting: dict[str, asyncio.Future[Message]] = {}
         self._task = asyncio.ensure_future(self._dispatch_replies())
 
     @classmethod
@@ -66,7 +67,7 @@ class Requester:
 
         try:
             return await asyncio.wait_for(ask(), deadline)
-        except asyncio.TimeoutError:
+        except TimeoutError:
             raise errors.OutcomeUnknown(f"no reply within {deadline:g} s") from None
         finally:
             self._waiting.pop(request_message.correlation_id, None)
@@ -108,10 +109,10 @@ class Requester:
 
 async def serve(client: Client, queue: str, handler: Handler, limit: int, nack_delay: float) -> None:
     """See :meth:`phalanx.aio.Client.serve`."""
-    last_task_by_group: Dict[Union[bytes, str], asyncio.Task[None]] = {}
-    tasks: Set[asyncio.Task[None]] = set()
+    last_task_by_group: dict[bytes | str, asyncio.Task[None]] = {}
+    tasks: set[asyncio.Task[None]] = set()
 
-    async def answer(delivery: Delivery, before: Optional[asyncio.Task[None]]) -> None:
+    async def answer(delivery: Delivery, before: asyncio.Task[None] | None) -> None:
         if before is not None:
             # Requests of one group are processed one after the other.
             await asyncio.gather(before, return_exceptions=True)
@@ -122,7 +123,7 @@ async def serve(client: Client, queue: str, handler: Handler, limit: int, nack_d
             if delivery.message.reply_to:
                 try:
                     await client.send(delivery.message.reply_to, reply_of(reply, delivery.message, delivery.sequence))
-                except (errors.QueueNotFound, errors.QueueGone):
+                except errors.QueueNotFound, errors.QueueGone:
                     _log.debug("the requester of request %s is gone", delivery.sequence)
             await delivery.ack()
         except errors.LeaseOver as error:
@@ -135,7 +136,7 @@ async def serve(client: Client, queue: str, handler: Handler, limit: int, nack_d
             _log.exception("request %s is returned", delivery.sequence)
             delivery.nack_nowait(nack_delay)
 
-    def forget(group: Union[bytes, str], done: asyncio.Task[None]) -> None:
+    def forget(group: bytes | str, done: asyncio.Task[None]) -> None:
         if last_task_by_group.get(group) is done:
             del last_task_by_group[group]
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import List, Optional, Sequence
+from collections.abc import Sequence
 
 from phalanx import limits
 from phalanx._core import rpc
@@ -82,9 +82,9 @@ class StatsAdmin:
         request = pb.ClusterHistoryRequest(namespace=self._namespace)
         return History.from_wire(await self._core.call(rpc.CLUSTER_HISTORY, request, Idempotency.READ_ONLY))
 
-    async def list_namespaces(self) -> List[str]:
+    async def list_namespaces(self) -> list[str]:
         """Returns the namespaces that have a queue or topic which the caller may observe, sorted by name."""
-        namespaces: List[str] = []
+        namespaces: list[str] = []
         token = ""
         while True:
             request = pb.ListNamespacesRequest(namespace=self._namespace, page_size=limits.PAGE_SIZE, page_token=token)
@@ -105,7 +105,7 @@ class StatsAdmin:
         return Books.from_wire(await self._core.call(rpc.GET_BOOKS, request, Idempotency.READ_ONLY, key))
 
     async def list_books(
-        self, names: Sequence[str] = (), *, discarded_within: Optional[float] = None, limit: int = 100
+        self, names: Sequence[str] = (), *, discarded_within: float | None = None, limit: int = 100
     ) -> BooksPage:
         """Returns the books of the namespace, including internal queues and objects deleted within the last
         day.

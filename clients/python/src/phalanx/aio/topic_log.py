@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from typing import Iterable, List, Optional, Union
+from collections.abc import Iterable
 
 from phalanx import errors, limits
 from phalanx._core import rpc, status
@@ -33,7 +33,7 @@ class TopicLog:
             raise result
         return result
 
-    async def append_batches(self, batches: Iterable[AppendBatch]) -> List[Union[Appended, errors.Error]]:
+    async def append_batches(self, batches: Iterable[AppendBatch]) -> list[Appended | errors.Error]:
         """Publishes batches in a single call, and returns a result or an error for each.
 
         Batches are accepted or rejected individually, in order. The call is retried until its deadline, and
@@ -44,12 +44,12 @@ class TopicLog:
         sealed_for = self._core.settings.sealed_for(self._namespace, self._topic)
         wire = [batch.to_wire(sealed_for) for batch in batches]
         request = pb.AppendRequest(namespace=self._namespace, topic=self._topic, batches=wire)
-        unanswered: List[None] = []
+        unanswered: list[None] = []
         response = await self._core.call(
             rpc.APPEND, request, Idempotency.IDEMPOTENT, self._key, on_outcome_unknown=lambda: unanswered.append(None)
         )
 
-        def result_of(result: pb.AppendResult) -> Union[Appended, errors.Error]:
+        def result_of(result: pb.AppendResult) -> Appended | errors.Error:
             if not result.HasField("failure"):
                 return Appended(result.first_offset, result.first_sequence, result.repeated)
             error = status.from_stream(result.failure).error
@@ -97,17 +97,17 @@ class TopicLog:
             (await self._core.call(rpc.FIND_OFFSET, request, Idempotency.READ_ONLY, self._key)).bounds
         )
 
-    async def find_time(self, time_ms: int) -> Optional[FoundOffset]:
+    async def find_time(self, time_ms: int) -> FoundOffset | None:
         """Finds the first message at or after a time. Uses the sender's timestamp, or else the publication
         time.
         """
         return await self._find(pb.FindOffsetRequest(namespace=self._namespace, topic=self._topic, time_ms=time_ms))
 
-    async def find_highest_time(self) -> Optional[FoundOffset]:
+    async def find_highest_time(self) -> FoundOffset | None:
         """Finds the first message with the highest timestamp."""
         return await self._find(pb.FindOffsetRequest(namespace=self._namespace, topic=self._topic, highest_time=True))
 
-    async def _find(self, request: pb.FindOffsetRequest) -> Optional[FoundOffset]:
+    async def _find(self, request: pb.FindOffsetRequest) -> FoundOffset | None:
         response = await self._core.call(rpc.FIND_OFFSET, request, Idempotency.READ_ONLY, self._key)
         found = response.found
         return (
@@ -116,13 +116,13 @@ class TopicLog:
             else None
         )
 
-    async def latest(self, *keys: Key) -> List[Optional[FetchedMessage]]:
+    async def latest(self, *keys: Key) -> list[FetchedMessage | None]:
         """Returns the newest message of each key of a compacted topic, or `None` for a missing or deleted
         key.
 
         Linearizable for each key.
         """
-        latest: List[Optional[FetchedMessage]] = []
+        latest: list[FetchedMessage | None] = []
         while len(latest) < len(keys):
             page = [key_bytes(key) for key in keys[len(latest) : len(latest) + limits.LATEST_KEYS_MAX]]
             request = pb.ReadLatestRequest(namespace=self._namespace, topic=self._topic, keys=page)

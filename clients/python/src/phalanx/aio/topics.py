@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from typing import List, Optional
-
 from phalanx import limits
 from phalanx._core import calls, rpc
 from phalanx._core.call import Idempotency
@@ -20,9 +18,9 @@ class TopicAdmin(VersionedChanges):
     async def create_topic(
         self,
         name: str,
-        settings: Optional[TopicSettings] = None,
+        settings: TopicSettings | None = None,
         *,
-        annotations: Optional[AnnotationsLike] = None,
+        annotations: AnnotationsLike | None = None,
     ) -> Topic:
         """Creates a topic. If a topic with the same name and settings already exists, returns that one.
 
@@ -40,8 +38,8 @@ class TopicAdmin(VersionedChanges):
         name: str,
         settings: TopicSettings,
         *,
-        if_version: Optional[int] = None,
-        annotations: Optional[AnnotationsLike] = None,
+        if_version: int | None = None,
+        annotations: AnnotationsLike | None = None,
     ) -> Topic:
         """Replaces all settings of a topic, and its annotations if some are given.
 
@@ -82,9 +80,9 @@ class TopicAdmin(VersionedChanges):
         info = await self._core.call(rpc.GET_TOPIC, request, Idempotency.READ_ONLY, QueueKey(self._namespace, name))
         return TopicInfo.from_wire(info)
 
-    async def list_topics(self) -> List[Topic]:
+    async def list_topics(self) -> list[Topic]:
         """Returns all topics of the namespace, sorted by name."""
-        topics: List[Topic] = []
+        topics: list[Topic] = []
         token = ""
         while True:
             request = pb.ListTopicsRequest(namespace=self._namespace, page_size=limits.PAGE_SIZE, page_token=token)
@@ -98,12 +96,12 @@ class TopicAdmin(VersionedChanges):
         self,
         topic: str,
         name: str,
-        settings: Optional[SubscriptionSettings] = None,
+        settings: SubscriptionSettings | None = None,
         *,
-        start: Optional[Place] = None,
+        start: Place | None = None,
         standalone: bool = False,
         topic_namespace: str = "",
-        annotations: Optional[AnnotationsLike] = None,
+        annotations: AnnotationsLike | None = None,
     ) -> Subscription:
         """Creates a subscription. If the same subscription already exists, returns that one.
 
@@ -138,8 +136,8 @@ class TopicAdmin(VersionedChanges):
         name: str,
         settings: SubscriptionSettings,
         *,
-        if_version: Optional[int] = None,
-        annotations: Optional[AnnotationsLike] = None,
+        if_version: int | None = None,
+        annotations: AnnotationsLike | None = None,
     ) -> Subscription:
         """Replaces all settings of a subscription, and its annotations if some are given.
 
@@ -183,7 +181,7 @@ class TopicAdmin(VersionedChanges):
         response = await self._core.call(rpc.GET_SUBSCRIPTION, request, Idempotency.READ_ONLY)
         return Subscription.from_wire(response)
 
-    async def list_subscriptions(self, topic: str, *, standalone: bool = False) -> List[Subscription]:
+    async def list_subscriptions(self, topic: str, *, standalone: bool = False) -> list[Subscription]:
         """Returns the subscriptions of a topic, sorted by name.
 
         With an empty topic, returns the standalone subscriptions of the namespace.
@@ -191,7 +189,7 @@ class TopicAdmin(VersionedChanges):
         :param standalone: list the topic's standalone subscriptions, from all namespaces, instead of its
             ordinary ones.
         """
-        subscriptions: List[Subscription] = []
+        subscriptions: list[Subscription] = []
         token = ""
         while True:
             request = pb.ListSubscriptionsRequest(

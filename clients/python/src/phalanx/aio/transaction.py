@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Dict, Iterable, List, Optional, Tuple
+from collections.abc import Iterable
 
 from phalanx import errors
 from phalanx._core import calls
@@ -27,12 +27,12 @@ class Transaction:
     def __init__(self, core: Core, namespace: str) -> None:
         self._core = core
         self._namespace = namespace
-        self._settled: List[Tuple[BaseDelivery, bool]] = []
-        self._settles: Dict[Tuple[str, bytes], pb.TransactSettle] = {}
-        self._sends: Dict[str, pb.TransactSend] = {}
-        self._cancels: Dict[str, pb.TransactCancel] = {}
+        self._settled: list[tuple[BaseDelivery, bool]] = []
+        self._settles: dict[tuple[str, bytes], pb.TransactSettle] = {}
+        self._sends: dict[str, pb.TransactSend] = {}
+        self._cancels: dict[str, pb.TransactCancel] = {}
 
-    def ack(self, delivery: BaseDelivery, *, group_state: Optional[bytes] = None) -> Transaction:
+    def ack(self, delivery: BaseDelivery, *, group_state: bytes | None = None) -> Transaction:
         """Acknowledges the delivery: its message is removed.
 
         :param group_state: up to 64 KiB to store with the message's ordering group. Every later delivery of
@@ -75,7 +75,7 @@ class Transaction:
         send.messages.extend(wire)
         return self
 
-    async def commit(self) -> List[Sent]:
+    async def commit(self) -> list[Sent]:
         """Commits the transaction. Returns one result for each message.
 
         The results are grouped by queue, in the order in which the queues were first named. The call is
@@ -111,7 +111,7 @@ class Transaction:
         new = pb.TransactSettle(queue=queue, consumer_id=consumer_id)
         return self._settles.setdefault((queue, consumer_id), new)
 
-    async def _perform(self) -> List[Sent]:
+    async def _perform(self) -> list[Sent]:
         sends = list(self._sends.values())
         queues = [*(queue for queue, _ in self._settles), *self._cancels, *self._sends]
         if not queues:

@@ -7,7 +7,7 @@ a delayed copy cannot affect anything newer.
 
 from __future__ import annotations
 
-from typing import Callable, Optional
+from collections.abc import Callable
 
 from phalanx import errors
 from phalanx._core import rpc
@@ -43,7 +43,7 @@ class VersionedChanges:
         self,
         kind: str,
         name: str,
-        if_version: Optional[int],
+        if_version: int | None,
         method: Method[Request, Response],
         request: Callable[[int, int], Request],
     ) -> Response:

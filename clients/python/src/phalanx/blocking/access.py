@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from datetime import datetime
-from typing import Iterable, Optional
 
 from phalanx import aio
 from phalanx.access_types import AccessCheck, AccessQuestion, AuditPage
@@ -22,7 +22,7 @@ class AccessAdmin:
         return loop.run(self._aio.check_access(list(questions), subject=subject))
 
     def read_audit(
-        self, name: str = "", *, subject: str = "", before: Optional[datetime] = None, limit: int = 100
+        self, name: str = "", *, subject: str = "", before: datetime | None = None, limit: int = 100
     ) -> AuditPage:
         """Returns the newest entries of the audit log, which the nodes keep in memory."""
         return loop.run(self._aio.read_audit(name, subject=subject, before=before, limit=limit))

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from typing import List, Optional
-
 from phalanx import aio
 from phalanx.annotation_types import AnnotationsLike
 from phalanx.binding_types import Binding, BindingInfo, Conditions
@@ -21,10 +19,10 @@ class BindingAdmin:
         topic: str,
         name: str,
         target: str,
-        conditions: Optional[Conditions] = None,
+        conditions: Conditions | None = None,
         *,
-        start: Optional[Place] = None,
-        annotations: Optional[AnnotationsLike] = None,
+        start: Place | None = None,
+        annotations: AnnotationsLike | None = None,
     ) -> Binding:
         """Creates a binding, which forwards messages of a topic to a queue or topic, each once and in order.
 
@@ -40,8 +38,8 @@ class BindingAdmin:
         name: str,
         conditions: Conditions,
         *,
-        if_version: Optional[int] = None,
-        annotations: Optional[AnnotationsLike] = None,
+        if_version: int | None = None,
+        annotations: AnnotationsLike | None = None,
     ) -> Binding:
         """Replaces the conditions of a binding, for messages that are published from then on.
 
@@ -58,6 +56,6 @@ class BindingAdmin:
         """Returns the conditions and backlog of a binding. Linearizable."""
         return loop.run(self._aio.binding_info(topic, name))
 
-    def list_bindings(self, topic: str) -> List[Binding]:
+    def list_bindings(self, topic: str) -> list[Binding]:
         """Returns all bindings of a topic, sorted by name."""
         return loop.run(self._aio.list_bindings(topic))

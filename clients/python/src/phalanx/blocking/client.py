@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import copy
 import logging
+from collections.abc import Callable, Iterable
 from types import TracebackType
-from typing import Callable, Iterable, List, Optional, Tuple, Type
 
 import grpc
 
@@ -62,9 +62,9 @@ class Client(HoldCalls):
         connect_timeout: float = limits.CONNECT_TIMEOUT_S,
         stall_timeout: float = limits.STALL_TIMEOUT_S,
         go_to_leader: bool = True,
-        credentials: Optional[grpc.ChannelCredentials] = None,
-        user: Optional[Tuple[str, str]] = None,
-        token: Optional[Callable[[], str]] = None,
+        credentials: grpc.ChannelCredentials | None = None,
+        user: tuple[str, str] | None = None,
+        token: Callable[[], str] | None = None,
         checksums: bool = False,
         calls_per_connection: int = limits.CALLS_PER_CONNECTION,
     ) -> None:
@@ -125,12 +125,12 @@ class Client(HoldCalls):
         return self.connect()
 
     def __exit__(
-        self, kind: Optional[Type[BaseException]], error: Optional[BaseException], trace: Optional[TracebackType]
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
         self.close()
 
     def send(
-        self, queue: str, message: MessageLike, *, request_id: Optional[bytes] = None, mandatory: bool = False
+        self, queue: str, message: MessageLike, *, request_id: bytes | None = None, mandatory: bool = False
     ) -> Sent:
         """Sends one message in a single call. See :meth:`send_batch`."""
         return loop.run(self._aio.send(queue, message, request_id=request_id, mandatory=mandatory))
@@ -140,9 +140,9 @@ class Client(HoldCalls):
         queue: str,
         messages: Iterable[MessageLike],
         *,
-        request_id: Optional[bytes] = None,
+        request_id: bytes | None = None,
         mandatory: bool = False,
-    ) -> List[Sent]:
+    ) -> list[Sent]:
         """Sends a batch to a queue or topic in a single call. Returns one result for each message.
 
         The batch is appended atomically and in order. The call is retried until its deadline with the same
@@ -153,11 +153,11 @@ class Client(HoldCalls):
 
     def send_numbered(
         self, queue: str, messages: Iterable[MessageLike], *, producer_id: bytes, number: int
-    ) -> List[Sent]:
+    ) -> list[Sent]:
         """Sends a batch idempotently, even across restarts. See :meth:`phalanx.aio.Client.send_numbered`."""
         return loop.run(self._aio.send_numbered(queue, messages, producer_id=producer_id, number=number))
 
-    def cancel_scheduled(self, queue: str, sequences: Iterable[int]) -> List[int]:
+    def cancel_scheduled(self, queue: str, sequences: Iterable[int]) -> list[int]:
         """Cancels messages that are not due yet. See :meth:`phalanx.aio.Client.cancel_scheduled`."""
         return loop.run(self._aio.cancel_scheduled(queue, sequences))
 
@@ -168,8 +168,8 @@ class Client(HoldCalls):
         *,
         max_messages: int = 1,
         wait: float = 0.0,
-        lease: Optional[float] = None,
-        request_id: Optional[bytes] = None,
+        lease: float | None = None,
+        request_id: bytes | None = None,
         auto_ack: bool = False,
         sequences: Iterable[int] = (),
         held_group: bool = False,
@@ -179,7 +179,7 @@ class Client(HoldCalls):
         dead_letter_at_receive: bool = False,
         renew_on_repeat: bool = False,
         expire_deferred: bool = False,
-    ) -> List[ReceivedMessage]:
+    ) -> list[ReceivedMessage]:
         """Receives messages as the consumer `consumer_id` in a single call, and returns them as plain data.
 
         See :meth:`phalanx.aio.Client.receive_as`.
@@ -203,7 +203,7 @@ class Client(HoldCalls):
         )
         return loop.run(receiving)
 
-    def settle_as(self, queue: str, consumer_id: bytes, items: Iterable[SettleItem]) -> List[SettleOutcome]:
+    def settle_as(self, queue: str, consumer_id: bytes, items: Iterable[SettleItem]) -> list[SettleOutcome]:
         """Settles deliveries that the consumer `consumer_id` received. Returns one outcome for each item.
 
         See :meth:`phalanx.aio.Client.settle_as`.
@@ -216,7 +216,7 @@ class Client(HoldCalls):
         *,
         window: int = limits.PRODUCER_WINDOW_MESSAGES,
         window_bytes: int = limits.PRODUCER_WINDOW_BYTES,
-        coalesce: Optional[int] = None,
+        coalesce: int | None = None,
         send_deadline: float = limits.SEND_DEADLINE_S,
         open_deadline: float = limits.OPEN_DEADLINE_S,
         mandatory: bool = False,
@@ -244,10 +244,10 @@ class Client(HoldCalls):
         *,
         window: int = limits.CONSUMER_WINDOW_MESSAGES,
         window_bytes: int = limits.CONSUMER_WINDOW_BYTES,
-        lease: Optional[float] = None,
+        lease: float | None = None,
         name: str = "",
-        consumer_id: Optional[bytes] = None,
-        max_processing: Optional[float] = limits.MAX_PROCESSING_S,
+        consumer_id: bytes | None = None,
+        max_processing: float | None = limits.MAX_PROCESSING_S,
         settle_deadline: float = limits.SETTLE_DEADLINE_S,
         open_deadline: float = limits.OPEN_DEADLINE_S,
         priority: int = 0,
@@ -279,12 +279,12 @@ class Client(HoldCalls):
         self,
         queue: str,
         *,
-        consumer_id: Optional[bytes] = None,
+        consumer_id: bytes | None = None,
         held_group: bool = False,
         selector: str = "",
         window: int = limits.CONSUMER_WINDOW_MESSAGES,
         window_bytes: int = limits.CONSUMER_WINDOW_BYTES,
-        lease: Optional[float] = None,
+        lease: float | None = None,
         name: str = "",
         open_deadline: float = limits.OPEN_DEADLINE_S,
     ) -> CreditStream:
@@ -314,7 +314,7 @@ class Client(HoldCalls):
         queue: str,
         handler: Callable[[Delivery], MessageLike],
         *,
-        count: Optional[int] = None,
+        count: int | None = None,
         nack_delay: float = limits.NACK_DELAY_S,
     ) -> None:
         """Serves requests from a queue: calls `handler` for each, and sends its result as the reply.
@@ -341,7 +341,7 @@ class Client(HoldCalls):
         try:
             if asked.reply_to:
                 self.send(asked.reply_to, reply_of(reply, asked, delivery.sequence))
-        except (errors.QueueNotFound, errors.QueueGone):
+        except errors.QueueNotFound, errors.QueueGone:
             _log.debug("the requester of request %s is gone", delivery.sequence)
         except errors.Invalid:
             # No queue accepts this reply, so processing the request again would not help.
@@ -354,7 +354,7 @@ class Client(HoldCalls):
             _log.info("request %s will be redelivered: %s", delivery.sequence, error)
 
     def receiver(
-        self, queue: str, *, lease: Optional[float] = None, auto_ack: bool = False, selector: str = ""
+        self, queue: str, *, lease: float | None = None, auto_ack: bool = False, selector: str = ""
     ) -> Receiver:
         """Creates a receiver, which polls with unary calls. See :meth:`phalanx.aio.Client.receiver`."""
         made = loop.on_loop(lambda: self._aio.receiver(queue, lease=lease, auto_ack=auto_ack, selector=selector))
@@ -381,10 +381,10 @@ class Admin(AccessAdmin, TopicAdmin, BindingAdmin, PeekAdmin, StatsAdmin):
     def create_queue(
         self,
         name: str,
-        settings: Optional[QueueSettings] = None,
+        settings: QueueSettings | None = None,
         *,
         colocate_with: str = "",
-        annotations: Optional[AnnotationsLike] = None,
+        annotations: AnnotationsLike | None = None,
         owner: str = "",
     ) -> Queue:
         """Creates a queue. If a queue with the same name and settings already exists, returns that one."""
@@ -398,8 +398,8 @@ class Admin(AccessAdmin, TopicAdmin, BindingAdmin, PeekAdmin, StatsAdmin):
         name: str,
         settings: QueueSettings,
         *,
-        if_version: Optional[int] = None,
-        annotations: Optional[AnnotationsLike] = None,
+        if_version: int | None = None,
+        annotations: AnnotationsLike | None = None,
     ) -> Queue:
         """Replaces all settings of a queue, and its annotations if some are given.
 
@@ -429,13 +429,13 @@ class Admin(AccessAdmin, TopicAdmin, BindingAdmin, PeekAdmin, StatsAdmin):
         return loop.run(self._aio.redrive(name, sequences))
 
     def run_on_selection(
-        self, name: str, action: str = "count", which: Optional[Selection] = None, *, to: Optional[str] = None
+        self, name: str, action: str = "count", which: Selection | None = None, *, to: str | None = None
     ) -> SelectionProgress:
         """Counts, deletes, redrives or moves selected messages of a queue. Returns the counts."""
         return loop.run(self._aio.run_on_selection(name, action, which, to=to))
 
     def sift(
-        self, name: str, action: str = "count", which: Optional[Selection] = None, *, to: Optional[str] = None
+        self, name: str, action: str = "count", which: Selection | None = None, *, to: str | None = None
     ) -> SelectionProgress:
         """An alias of :meth:`run_on_selection`, kept for compatibility."""
         return self.run_on_selection(name, action, which, to=to)
@@ -455,7 +455,7 @@ class Admin(AccessAdmin, TopicAdmin, BindingAdmin, PeekAdmin, StatsAdmin):
         """Deletes a schedule. Messages that it has sent stay in the queue."""
         loop.run(self._aio.delete_schedule(queue, name))
 
-    def schedules(self, queue: str) -> List[ScheduleInfo]:
+    def schedules(self, queue: str) -> list[ScheduleInfo]:
         """Returns the schedules of a queue, sorted by name. Linearizable."""
         return loop.run(self._aio.schedules(queue))
 
@@ -470,7 +470,7 @@ class Admin(AccessAdmin, TopicAdmin, BindingAdmin, PeekAdmin, StatsAdmin):
         """Deletes a policy. Its settings no longer apply to any queue."""
         loop.run(self._aio.delete_policy(name))
 
-    def policies(self) -> List[Policy]:
+    def policies(self) -> list[Policy]:
         """Returns the policies of the namespace, sorted by name. Linearizable."""
         return loop.run(self._aio.policies())
 
@@ -478,15 +478,15 @@ class Admin(AccessAdmin, TopicAdmin, BindingAdmin, PeekAdmin, StatsAdmin):
         """Returns the settings, counts and consumers of a queue. Linearizable."""
         return loop.run(self._aio.queue_info(name))
 
-    def list_queues_page(self, page_size: int = 100, page_token: str = "") -> Tuple[List[Queue], str]:
+    def list_queues_page(self, page_size: int = 100, page_token: str = "") -> tuple[list[Queue], str]:
         """Returns a page of queues, sorted by name, and the next page token (empty on the last page)."""
         return loop.run(self._aio.list_queues_page(page_size, page_token))
 
-    def list_queues(self) -> List[Queue]:
+    def list_queues(self) -> list[Queue]:
         """Returns all queues of the namespace, sorted by name."""
         return loop.run(self._aio.list_queues())
 
-    def status(self, address: Optional[str] = None) -> ClusterStatus:
+    def status(self, address: str | None = None) -> ClusterStatus:
         """Returns the nodes, Raft groups and leaders, as seen by the node at `address` or by any node."""
         return loop.run(self._aio.status(address))
 
@@ -494,7 +494,7 @@ class Admin(AccessAdmin, TopicAdmin, BindingAdmin, PeekAdmin, StatsAdmin):
         """Returns the cluster status as seen by the given node. The called node forwards the request."""
         return loop.run(self._aio.status_of(node))
 
-    def standbys(self) -> List[StandbyNode]:
+    def standbys(self) -> list[StandbyNode]:
         """Returns the standby nodes and their lag. Works with both cluster members and standby nodes."""
         return loop.run(self._aio.standbys())
 
@@ -516,7 +516,7 @@ class Admin(AccessAdmin, TopicAdmin, BindingAdmin, PeekAdmin, StatsAdmin):
         """Moves a queue or topic to another shard, and waits until it is there."""
         loop.run(self._aio.move_queue(name, shard))
 
-    def balance_queues(self, enabled: bool, *, queue: Optional[str] = None) -> None:
+    def balance_queues(self, enabled: bool, *, queue: str | None = None) -> None:
         """Enables or disables automatic balancing for the cluster or for one queue."""
         loop.run(self._aio.balance_queues(enabled, queue=queue))
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 import asyncio
 import concurrent.futures
 import threading
+from collections.abc import Sequence
 from types import TracebackType
-from typing import List, Optional, Sequence, Type
 
 from phalanx._core.lease import ReturnReason
 from phalanx._core.parts.consumer import AnyConsumer
@@ -65,7 +65,7 @@ class Delivery(BaseDelivery):
         """
         self.reject_nowait(cause, headers).result()
 
-    def extend(self, lease: Optional[float] = None) -> None:
+    def extend(self, lease: float | None = None) -> None:
         """Extends the lease to `lease` seconds from now, or by its original duration if `lease` is `None`.
 
         A consumer extends leases automatically, so its deliveries need this only beyond ``max_processing``.
@@ -92,16 +92,16 @@ class Delivery(BaseDelivery):
         """Like :meth:`reject`, but returns a future instead of waiting for the response."""
         return self._settle(reject_action(cause, headers))
 
-    def wait_lost(self, timeout: Optional[float] = None) -> Optional[ReturnReason]:
+    def wait_lost(self, timeout: float | None = None) -> ReturnReason | None:
         """Waits until the lease ends, at most `timeout` seconds.
 
         Returns the reason, or `None` if the lease has not ended.
         """
 
-        async def lost() -> Optional[ReturnReason]:
+        async def lost() -> ReturnReason | None:
             try:
                 return await asyncio.wait_for(self._lease.lost(), timeout)
-            except asyncio.TimeoutError:
+            except TimeoutError:
                 return None
 
         return loop.run(lost())
@@ -134,7 +134,7 @@ class Consumer:
         """Whether the consumer has ended, so that no more deliveries will arrive."""
         return self._worker.in_flight.has_ended or self._worker.in_flight.is_closing
 
-    def next(self, timeout: Optional[float] = None) -> Optional[Delivery]:
+    def next(self, timeout: float | None = None) -> Delivery | None:
         """Returns the next delivery, or `None` if none arrives within `timeout` seconds or the consumer has
         ended.
         """
@@ -179,7 +179,7 @@ class Consumer:
         return self
 
     def __exit__(
-        self, kind: Optional[Type[BaseException]], error: Optional[BaseException], trace: Optional[TracebackType]
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
         self.close()
 
@@ -198,7 +198,7 @@ class Receiver:
         """The id under which the receiver holds its leases, 16 bytes."""
         return self._worker.consumer_id
 
-    def receive(self, max_messages: int = 1, wait: float = 0.0) -> List[Delivery]:
+    def receive(self, max_messages: int = 1, wait: float = 0.0) -> list[Delivery]:
         """Leases up to `max_messages` (1 to 1,024) messages. Waits up to `wait` seconds for the first one.
 
         Returns an empty list if none arrives. The call is retried with the same request id, so the messages
@@ -209,7 +209,7 @@ class Receiver:
         """
         return [Delivery(*received, self._worker) for received in loop.run(self._worker.receive(max_messages, wait))]
 
-    def receive_parked(self, sequences: Sequence[int]) -> List[Delivery]:
+    def receive_parked(self, sequences: Sequence[int]) -> list[Delivery]:
         """Leases parked messages by their sequences.
 
         Messages are parked when they were deferred or have exhausted their delivery attempts. Messages that
@@ -226,6 +226,6 @@ class Receiver:
         return self
 
     def __exit__(
-        self, kind: Optional[Type[BaseException]], error: Optional[BaseException], trace: Optional[TracebackType]
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
         self.close()

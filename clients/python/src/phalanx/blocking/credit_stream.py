@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from typing import List, Optional
-
 from phalanx import aio
 from phalanx.blocking import loop
 from phalanx.call_types import ReceivedMessage
@@ -21,11 +19,11 @@ class CreditStream:
         """Grants credit for more deliveries."""
         loop.run(self._aio.add_credit(messages))
 
-    def next(self, timeout: Optional[float] = None) -> List[ReceivedMessage]:
+    def next(self, timeout: float | None = None) -> list[ReceivedMessage]:
         """Returns the buffered messages. Waits up to `timeout` seconds for the first, by default forever."""
         return loop.run(self._aio.next(timeout))
 
-    def drain(self) -> List[ReceivedMessage]:
+    def drain(self) -> list[ReceivedMessage]:
         """Spends the credit on messages that are ready, discards the rest of it, and returns all buffered
         messages.
         """

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from typing import Optional, Union
-
 from phalanx import aio
 from phalanx.blocking import loop
 from phalanx.hold_types import GroupHold
@@ -18,11 +16,11 @@ class HoldCalls:
         self,
         queue: str,
         consumer_id: bytes,
-        group: Union[bytes, str, None] = None,
+        group: bytes | str | None = None,
         *,
-        lease: Optional[float] = None,
+        lease: float | None = None,
         wait: float = 0.0,
-    ) -> Optional[GroupHold]:
+    ) -> GroupHold | None:
         """Locks an ordering group for a consumer. See :meth:`phalanx.aio.Client.hold_group`."""
         return loop.run(self._aio.hold_group(queue, consumer_id, group, lease=lease, wait=wait))
 

@@ -11,7 +11,8 @@ import atexit
 import concurrent.futures
 import os
 import threading
-from typing import Any, Callable, Coroutine, Optional, TypeVar
+from collections.abc import Callable, Coroutine
+from typing import Any, TypeVar
 
 from phalanx import errors
 from phalanx._core.confirmation import outcome_of
@@ -25,8 +26,8 @@ _JOIN_S = 5.0
 class _Background:
     def __init__(self) -> None:
         self._lock = threading.Lock()
-        self._loop: Optional[asyncio.AbstractEventLoop] = None
-        self._thread: Optional[threading.Thread] = None
+        self._loop: asyncio.AbstractEventLoop | None = None
+        self._thread: threading.Thread | None = None
 
     def loop(self) -> asyncio.AbstractEventLoop:
         with self._lock:

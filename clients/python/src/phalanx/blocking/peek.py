@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from datetime import datetime
-from typing import List, Optional, Union
 
 from phalanx import aio, limits
 from phalanx.admin_types import Selection
@@ -21,12 +20,12 @@ class PeekAdmin:
     def peek(
         self,
         name: str,
-        which: Optional[Selection] = None,
+        which: Selection | None = None,
         *,
         from_sequence: int = 0,
         max_messages: int = 10,
         newest_first: bool = False,
-        body_bytes_max: Optional[int] = None,
+        body_bytes_max: int | None = None,
     ) -> PeekPage:
         """Reads a page of messages without receiving them. See :meth:`phalanx.aio.Admin.peek`."""
         peeking = self._aio.peek(
@@ -39,20 +38,20 @@ class PeekAdmin:
         )
         return loop.run(peeking)
 
-    def group_state(self, name: str, group: Union[bytes, str]) -> GroupState:
+    def group_state(self, name: str, group: bytes | str) -> GroupState:
         """Reads the state and the holder of an ordering group. Requires feature level 9."""
         return loop.run(self._aio.group_state(name, group))
 
     def group_keys(
-        self, name: str, most: int = limits.PAGE_SIZE, *, state_updated_after: Optional[datetime] = None
-    ) -> List[bytes]:
+        self, name: str, most: int = limits.PAGE_SIZE, *, state_updated_after: datetime | None = None
+    ) -> list[bytes]:
         """Returns up to `most` ordering keys that have messages or a state.
 
         With `state_updated_after`, returns only keys whose state was set after that time.
         """
         return loop.run(self._aio.group_keys(name, most, state_updated_after=state_updated_after))
 
-    def oldest_groups(self, name: str, most: int = 20) -> List[OrderingGroup]:
+    def oldest_groups(self, name: str, most: int = 20) -> list[OrderingGroup]:
         """Returns up to 1,000 ordering groups, sorted by the age of their first message, oldest first."""
         return loop.run(self._aio.oldest_groups(name, most))
 

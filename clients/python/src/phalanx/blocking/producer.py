@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import concurrent.futures
 import threading
+from collections.abc import Iterable
 from types import TracebackType
-from typing import Any, Iterable, List, Optional, Type
+from typing import Any
 
 from phalanx import errors
 from phalanx._core.confirmation import Confirmation
@@ -19,15 +20,15 @@ from phalanx.v1 import messages_pb2 as pb
 class _ThreadFuture(concurrent.futures.Future[Any]):
     """A confirmation for another thread. Reading it marks its source as seen."""
 
-    source: Optional[Confirmation] = None
+    source: Confirmation | None = None
 
-    def result(self, timeout: Optional[float] = None) -> Any:
+    def result(self, timeout: float | None = None) -> Any:
         try:
             return super().result(timeout)
         finally:
             self._mark_seen()
 
-    def exception(self, timeout: Optional[float] = None) -> Optional[BaseException]:
+    def exception(self, timeout: float | None = None) -> BaseException | None:
         try:
             return super().exception(timeout)
         finally:
@@ -44,7 +45,7 @@ class _ThreadFuture(concurrent.futures.Future[Any]):
 
 
 class _AcceptedMessages:
-    def __init__(self, messages: List[pb.Message], single: bool, size: int) -> None:
+    def __init__(self, messages: list[pb.Message], single: bool, size: int) -> None:
         self.messages = messages
         self.single = single
         self.size = size
@@ -63,7 +64,7 @@ class Producer:
         self._lock = threading.Lock()
         #: Messages that fit into the window and have not been passed to the loop yet. They are passed
         #: together, because waking the loop for each one is slow.
-        self._accepted: List[_AcceptedMessages] = []
+        self._accepted: list[_AcceptedMessages] = []
         #: Number and payload bytes of these messages.
         self._ahead = (0, 0)
         #: Number of callers that wait for room in the window.
@@ -88,14 +89,14 @@ class Producer:
         """
         return self._enqueue([to_wire(message)], True)
 
-    def enqueue_batch(self, messages: Iterable[MessageLike]) -> concurrent.futures.Future[List[Sent]]:
+    def enqueue_batch(self, messages: Iterable[MessageLike]) -> concurrent.futures.Future[list[Sent]]:
         """Adds a batch of 1 to 1,024 messages and up to 20 MiB.
 
         The queue appends the batch atomically. Otherwise like :meth:`enqueue`.
         """
         return self._enqueue(all_to_wire(messages), False)
 
-    def _enqueue(self, messages: List[pb.Message], single: bool) -> concurrent.futures.Future[Any]:
+    def _enqueue(self, messages: list[pb.Message], single: bool) -> concurrent.futures.Future[Any]:
         try:
             accepted = _AcceptedMessages(messages, single, check(messages))
         except errors.Invalid as error:
@@ -162,7 +163,7 @@ class Producer:
         return self
 
     def __exit__(
-        self, kind: Optional[Type[BaseException]], error: Optional[BaseException], trace: Optional[TracebackType]
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
         if error is None:
             self.close()

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import List, Optional, Union
+import builtins
 
 from phalanx import aio
 from phalanx.blocking import loop
@@ -15,11 +15,11 @@ class Records:
     def __init__(self, records: aio.Records) -> None:
         self._aio = records
 
-    def get(self, kind: str, key: str) -> Optional[Record]:
+    def get(self, kind: str, key: str) -> Record | None:
         """Returns a record, or `None` if it does not exist. Linearizable."""
         return loop.run(self._aio.get(kind, key))
 
-    def put(self, kind: str, key: str, value: Union[bytes, str], *, if_version: Optional[int] = None) -> int:
+    def put(self, kind: str, key: str, value: bytes | str, *, if_version: int | None = None) -> int:
         """Creates or replaces a record. Returns its new version.
 
         :param if_version: write only if the record has this version. With 0, write only if it does not exist.
@@ -27,7 +27,7 @@ class Records:
         """
         return loop.run(self._aio.put(kind, key, value, if_version=if_version))
 
-    def delete(self, kind: str, key: str, *, if_version: Optional[int] = None) -> None:
+    def delete(self, kind: str, key: str, *, if_version: int | None = None) -> None:
         """Deletes a record. If there is no such record, does nothing.
 
         :param if_version: delete only if the record has this version.
@@ -39,7 +39,7 @@ class Records:
         """Returns a page of the records of a kind whose keys start with `prefix`, sorted by key."""
         return loop.run(self._aio.list_page(kind, prefix, page_size, page_token))
 
-    def list(self, kind: str = "", prefix: str = "") -> List[Record]:
+    def list(self, kind: str = "", prefix: str = "") -> builtins.list[Record]:
         """Returns all records of a kind whose keys start with `prefix`, sorted by key."""
         return loop.run(self._aio.list(kind, prefix))
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import List, Optional, Sequence
+from collections.abc import Sequence
 
 from phalanx import aio
 from phalanx.blocking import loop
@@ -47,7 +47,7 @@ class StatsAdmin:
         """
         return loop.run(self._aio.cluster_history())
 
-    def list_namespaces(self) -> List[str]:
+    def list_namespaces(self) -> list[str]:
         """Returns the namespaces that have a queue or topic which the caller may observe, sorted by name."""
         return loop.run(self._aio.list_namespaces())
 
@@ -60,7 +60,7 @@ class StatsAdmin:
         return loop.run(self._aio.books(name))
 
     def list_books(
-        self, names: Sequence[str] = (), *, discarded_within: Optional[float] = None, limit: int = 100
+        self, names: Sequence[str] = (), *, discarded_within: float | None = None, limit: int = 100
     ) -> BooksPage:
         """Returns the books of the namespace, including internal queues and objects deleted within the last
         day.

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Iterable, List, Optional, Union
+from collections.abc import Iterable
 
 from phalanx import aio, errors
 from phalanx.blocking import loop
@@ -19,7 +19,7 @@ class TopicLog:
         """Publishes one batch, and raises an error if it is rejected."""
         return loop.run(self._aio.append(batch))
 
-    def append_batches(self, batches: Iterable[AppendBatch]) -> List[Union[Appended, errors.Error]]:
+    def append_batches(self, batches: Iterable[AppendBatch]) -> list[Appended | errors.Error]:
         """Publishes batches in a single call, and returns a result or an error for each."""
         return loop.run(self._aio.append_batches(list(batches)))
 
@@ -35,17 +35,17 @@ class TopicLog:
         """Returns the first and end offsets of the log. Linearizable."""
         return loop.run(self._aio.bounds())
 
-    def find_time(self, time_ms: int) -> Optional[FoundOffset]:
+    def find_time(self, time_ms: int) -> FoundOffset | None:
         """Finds the first message at or after a time. Uses the sender's timestamp, or else the publication
         time.
         """
         return loop.run(self._aio.find_time(time_ms))
 
-    def find_highest_time(self) -> Optional[FoundOffset]:
+    def find_highest_time(self) -> FoundOffset | None:
         """Finds the first message with the highest timestamp."""
         return loop.run(self._aio.find_highest_time())
 
-    def latest(self, *keys: Key) -> List[Optional[FetchedMessage]]:
+    def latest(self, *keys: Key) -> list[FetchedMessage | None]:
         """Returns the newest message of each key of a compacted topic, or `None` for a missing or deleted
         key.
         """

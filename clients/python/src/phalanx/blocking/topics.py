@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from typing import List, Optional
-
 from phalanx import aio
 from phalanx.annotation_types import AnnotationsLike
 from phalanx.blocking import loop
@@ -18,9 +16,9 @@ class TopicAdmin:
     def create_topic(
         self,
         name: str,
-        settings: Optional[TopicSettings] = None,
+        settings: TopicSettings | None = None,
         *,
-        annotations: Optional[AnnotationsLike] = None,
+        annotations: AnnotationsLike | None = None,
     ) -> Topic:
         """Creates a topic. If a topic with the same name and settings already exists, returns that one.
 
@@ -33,8 +31,8 @@ class TopicAdmin:
         name: str,
         settings: TopicSettings,
         *,
-        if_version: Optional[int] = None,
-        annotations: Optional[AnnotationsLike] = None,
+        if_version: int | None = None,
+        annotations: AnnotationsLike | None = None,
     ) -> Topic:
         """Replaces all settings of a topic, and its annotations if some are given.
 
@@ -50,7 +48,7 @@ class TopicAdmin:
         """Returns the settings and counts of a topic. Linearizable."""
         return loop.run(self._aio.topic_info(name))
 
-    def list_topics(self) -> List[Topic]:
+    def list_topics(self) -> list[Topic]:
         """Returns all topics of the namespace, sorted by name."""
         return loop.run(self._aio.list_topics())
 
@@ -58,12 +56,12 @@ class TopicAdmin:
         self,
         topic: str,
         name: str,
-        settings: Optional[SubscriptionSettings] = None,
+        settings: SubscriptionSettings | None = None,
         *,
-        start: Optional[Place] = None,
+        start: Place | None = None,
         standalone: bool = False,
         topic_namespace: str = "",
-        annotations: Optional[AnnotationsLike] = None,
+        annotations: AnnotationsLike | None = None,
     ) -> Subscription:
         """Creates a subscription. If the same subscription already exists, returns that one.
 
@@ -92,8 +90,8 @@ class TopicAdmin:
         name: str,
         settings: SubscriptionSettings,
         *,
-        if_version: Optional[int] = None,
-        annotations: Optional[AnnotationsLike] = None,
+        if_version: int | None = None,
+        annotations: AnnotationsLike | None = None,
     ) -> Subscription:
         """Replaces all settings of a subscription, and its annotations if some are given.
 
@@ -110,7 +108,7 @@ class TopicAdmin:
         """Returns a subscription. Linearizable."""
         return loop.run(self._aio.get_subscription(topic, name))
 
-    def list_subscriptions(self, topic: str, *, standalone: bool = False) -> List[Subscription]:
+    def list_subscriptions(self, topic: str, *, standalone: bool = False) -> list[Subscription]:
         """Returns the subscriptions of a topic, sorted by name.
 
         With an empty topic, returns the standalone subscriptions of the namespace.

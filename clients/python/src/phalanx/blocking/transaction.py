@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Iterable, List, Optional
+from collections.abc import Iterable
 
 from phalanx import aio
 from phalanx.blocking import loop
@@ -17,7 +17,7 @@ class Transaction:
     def __init__(self, transaction: aio.Transaction) -> None:
         self._aio = transaction
 
-    def ack(self, delivery: Delivery, *, group_state: Optional[bytes] = None) -> Transaction:
+    def ack(self, delivery: Delivery, *, group_state: bytes | None = None) -> Transaction:
         """Acknowledges the delivery. `group_state` is stored with the message's ordering group."""
         self._aio.ack(delivery, group_state=group_state)
         return self
@@ -47,6 +47,6 @@ class Transaction:
         self._aio.send(queue, messages)
         return self
 
-    def commit(self) -> List[Sent]:
+    def commit(self) -> list[Sent]:
         """Commits the transaction. See :meth:`phalanx.aio.Transaction.commit`."""
         return loop.run(self._aio.commit())

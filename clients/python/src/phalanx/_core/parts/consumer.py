@@ -8,8 +8,8 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
+from collections.abc import Sequence
 from dataclasses import replace
-from typing import Deque, List, Optional, Sequence, Tuple, Union
 
 from phalanx import errors
 from phalanx._core.call import Core, random_id
@@ -69,7 +69,7 @@ class _PartWorker(ConsumerWorker):
             await self._pull_ended.wait()
         return self._pulled
 
-    def _next_credit(self) -> Optional[pb.Credit]:
+    def _next_credit(self) -> pb.Credit | None:
         credit = self._unsent_credit
         self._unsent_credit = 0
         return pb.Credit(until=self._received + credit, drain=True) if credit else None
@@ -94,7 +94,7 @@ class _PartWorker(ConsumerWorker):
         self._whole.note_frame(self, count)
         return is_within_limits
 
-    def _end(self, error: Optional[errors.Error]) -> None:
+    def _end(self, error: errors.Error | None) -> None:
         super()._end(error)
         self._whole.note_end(error)
 
@@ -106,13 +106,13 @@ class Arrivals:
 
     def __init__(self) -> None:
         #: The part of each buffered delivery, in arrival order.
-        self.order: Deque[ConsumerWorker] = deque()
+        self.order: deque[ConsumerWorker] = deque()
         self.is_closing = False
         self.has_ended = False
-        self.error: Optional[errors.Error] = None
+        self.error: errors.Error | None = None
         self.changed = Notify()
 
-    def next(self) -> Optional[LeasedMessage]:
+    def next(self) -> LeasedMessage | None:
         """Takes the next delivery, if any. Thread-safe."""
         while True:
             try:
@@ -129,7 +129,7 @@ class PartitionedConsumer:
     def __init__(self, core: Core, queue: QueueKey, parts: Sequence[QueueKey], options: ConsumerOptions) -> None:
         layout.refuse_options(exclusive=options.exclusive, priority=options.priority, selector=options.selector)
         self.consumer_id = options.consumer_id or random_id()
-        self.holder: Tuple[QueueKey, bytes] = (queue, self.consumer_id)
+        self.holder: tuple[QueueKey, bytes] = (queue, self.consumer_id)
         self.auto_ack = options.auto_ack
         self.in_flight = Arrivals()
         #: Notified when the window may have become free.
@@ -139,8 +139,8 @@ class PartitionedConsumer:
         self._parts = [_PartWorker(core, part, options, self) for part in parts]
         #: Parts get their credit in the order in which they wait for this.
         self._credit_lock = asyncio.Lock()
-        self._pulls: List[asyncio.Future[None]] = []
-        self._closing: Optional[asyncio.Future[List[Optional[BaseException]]]] = None
+        self._pulls: list[asyncio.Future[None]] = []
+        self._closing: asyncio.Future[list[BaseException | None]] | None = None
 
     async def open(self, deadline: float) -> None:
         """Attaches to all parts."""
@@ -148,7 +148,7 @@ class PartitionedConsumer:
         if not self.in_flight.has_ended:
             self._pulls = [asyncio.ensure_future(self._keep_pulling(part)) for part in layout.shuffled(self._parts)]
 
-    async def next(self, timeout: Optional[float]) -> Optional[LeasedMessage]:
+    async def next(self, timeout: float | None) -> LeasedMessage | None:
         """The delivery that has arrived first."""
         return await next_delivery(self.in_flight, self if self.auto_ack else None, timeout)
 
@@ -181,7 +181,7 @@ class PartitionedConsumer:
             self.in_flight.changed.notify_waiters()
         self.room.notify_waiters()
 
-    def note_end(self, error: Optional[errors.Error]) -> None:
+    def note_end(self, error: errors.Error | None) -> None:
         """A part has ended. After an error, the others return their deliveries."""
         if self.in_flight.has_ended:
             return
@@ -216,4 +216,4 @@ class PartitionedConsumer:
                 await part.probe.wait_for_offer()
 
 
-AnyConsumer = Union[ConsumerWorker, PartitionedConsumer]
+AnyConsumer = ConsumerWorker | PartitionedConsumer

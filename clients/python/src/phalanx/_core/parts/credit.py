@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
-from typing import Dict, Optional, Sequence, Union
+from collections.abc import Sequence
 
 from phalanx import errors
 from phalanx._core.call import Core
@@ -55,11 +55,11 @@ class PartitionedCredit:
         self._parts = [_PartStream(self, part, attach, open_deadline) for part in parts]
         #: The parts that may have messages. The others are being probed.
         self._ready_parts = deque(layout.shuffled(self._parts))
-        self._probes: Dict[QueueKey, asyncio.Future[None]] = {}
-        self._task: Optional[asyncio.Future[None]] = None
+        self._probes: dict[QueueKey, asyncio.Future[None]] = {}
+        self._task: asyncio.Future[None] | None = None
 
     @property
-    def error(self) -> Optional[errors.Error]:
+    def error(self) -> errors.Error | None:
         """Why a part has ended permanently."""
         return next((part.error for part in self._parts if part.error is not None), None)
 
@@ -116,4 +116,4 @@ class PartitionedCredit:
         self.changed.notify_waiters()
 
 
-AnyCredit = Union[CreditWorker, PartitionedCredit]
+AnyCredit = CreditWorker | PartitionedCredit

@@ -9,7 +9,8 @@ from __future__ import annotations
 import asyncio
 import random
 import zlib
-from typing import Awaitable, Callable, Dict, Iterable, List, Optional, Protocol, Sequence, TypeVar
+from collections.abc import Awaitable, Callable, Iterable, Sequence
+from typing import Protocol, TypeVar
 
 from phalanx import errors
 from phalanx._core import calls, status
@@ -35,13 +36,13 @@ def of_key(key: bytes, count: int) -> int:
     return (zlib.crc32(key) * _SPREAD & 0xFFFFFFFF) * count >> 32
 
 
-def of_message(message: pb.Message, count: int) -> Optional[int]:
+def of_message(message: pb.Message, count: int) -> int | None:
     """The part that a message must go to. `None` means any."""
     key = message.group or message.deduplication_id.encode()
     return of_key(key, count) if key else None
 
 
-def of_batch(messages: Iterable[pb.Message], count: int) -> Optional[int]:
+def of_batch(messages: Iterable[pb.Message], count: int) -> int | None:
     """The part that a batch must go to, or `None` for any."""
     return only_part((of_message(message, count) for message in messages), "the messages of the batch")
 
@@ -56,7 +57,7 @@ def of_sequence(sequence: int, count: int) -> int:
     return min(max(sequence // _SEQUENCES_PER_PART, 1), count) - 1
 
 
-def only_part(indexes: Iterable[Optional[int]], what: str) -> Optional[int]:
+def only_part(indexes: Iterable[int | None], what: str) -> int | None:
     """The one part that all of these name; `None` if they name none."""
     named = set(indexes) - {None}
     if len(named) > 1:
@@ -66,15 +67,15 @@ def only_part(indexes: Iterable[Optional[int]], what: str) -> Optional[int]:
     return next(iter(named), None)
 
 
-def by_part(items: Iterable[_T], part_of: Callable[[_T], int]) -> Dict[int, List[_T]]:
+def by_part(items: Iterable[_T], part_of: Callable[[_T], int]) -> dict[int, list[_T]]:
     """The items of each part, in their order."""
-    shares: Dict[int, List[_T]] = {}
+    shares: dict[int, list[_T]] = {}
     for item in items:
         shares.setdefault(part_of(item), []).append(item)
     return shares
 
 
-def shuffled(parts: Sequence[_T]) -> List[_T]:
+def shuffled(parts: Sequence[_T]) -> list[_T]:
     """Each call or consumer begins with another part, so that none is served before the others."""
     return random.sample(parts, len(parts))
 
@@ -118,7 +119,7 @@ async def with_parts(core: Core, queue: QueueKey, attempt: Callable[[Sequence[Qu
     return await attempt(current)
 
 
-async def wait_for_all(calls_to_parts: Iterable[Awaitable[_T]], *, is_one_change: bool = False) -> List[_T]:
+async def wait_for_all(calls_to_parts: Iterable[Awaitable[_T]], *, is_one_change: bool = False) -> list[_T]:
     """Raises the first error, after all have ended. A change that some parts have made has an unknown outcome."""
     results = await asyncio.gather(*calls_to_parts, return_exceptions=True)
     done = [result for result in results if not isinstance(result, BaseException)]

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import random
+from collections.abc import Sequence
 from dataclasses import replace
-from typing import List, Sequence, Tuple, Union
 
 from phalanx import errors, limits
 from phalanx._core.call import Core
@@ -23,7 +23,7 @@ _RUN_MESSAGES_MAX = limits.BATCH_MESSAGES_MAX
 class PartWindows:
     """The windows of all parts, with the subset of the :class:`Window` interface that other threads use."""
 
-    def __init__(self, windows: List[Window]) -> None:
+    def __init__(self, windows: list[Window]) -> None:
         self._windows = windows
 
     @property
@@ -36,7 +36,7 @@ class PartWindows:
         """Whether any part rejects new messages."""
         return any(window.refuses_messages for window in self._windows)
 
-    def has_room(self, messages: int, size: int, ahead: Tuple[int, int]) -> bool:
+    def has_room(self, messages: int, size: int, ahead: tuple[int, int]) -> bool:
         """Whether they can be enqueued without a wait or a rejection, whatever their part is."""
         if messages > 1 or self._windows[0].bounds.stop_on_refusal:
             return False
@@ -68,7 +68,7 @@ class PartitionedProducer:
         """Opens all parts."""
         await layout.open_all(self, (part.open(deadline) for part in self._parts))
 
-    async def enqueue(self, messages: List[pb.Message], single: bool) -> Confirmation:
+    async def enqueue(self, messages: list[pb.Message], single: bool) -> Confirmation:
         """With `stop_on_refusal`, first waits until no other part can reject an earlier message."""
         if not self._bounds.stop_on_refusal:
             return await self._choose(messages).enqueue(messages, single)
@@ -81,7 +81,7 @@ class PartitionedProducer:
                 self._active = part
             return await part.enqueue(messages, single)
 
-    def enqueue_checked(self, messages: List[pb.Message], single: bool, size: int) -> Confirmation:
+    def enqueue_checked(self, messages: list[pb.Message], single: bool, size: int) -> Confirmation:
         """Adds a message for which the caller has already found room."""
         return self._choose(messages).enqueue_checked(messages, single, size)
 
@@ -97,7 +97,7 @@ class PartitionedProducer:
         """Stops immediately."""
         await layout.wait_for_all(part.abort() for part in self._parts)
 
-    def _choose(self, messages: List[pb.Message]) -> ProducerWorker:
+    def _choose(self, messages: list[pb.Message]) -> ProducerWorker:
         count = len(self._parts)
         try:
             index = layout.of_batch(messages, count)
@@ -116,4 +116,4 @@ class PartitionedProducer:
         return self._parts[self._run_index]
 
 
-AnyProducer = Union[ProducerWorker, PartitionedProducer]
+AnyProducer = ProducerWorker | PartitionedProducer

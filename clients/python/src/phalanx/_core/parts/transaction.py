@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Dict, List, Sequence
+from collections.abc import Sequence
 
 from phalanx import errors
 from phalanx._core import calls
@@ -13,10 +13,10 @@ from phalanx.message import Sent, seal, sent_of
 from phalanx.v1 import messages_pb2 as pb
 
 #: The parts of each queue that a transaction names.
-_PartsByName = Dict[str, Sequence[QueueKey]]
+_PartsByName = dict[str, Sequence[QueueKey]]
 
 
-async def transact(core: Core, request: pb.TransactRequest) -> List[Sent]:
+async def transact(core: Core, request: pb.TransactRequest) -> list[Sent]:
     """Returns one result for each message, in the order of the request."""
     queues = dict.fromkeys(_queues_of(request))
     known = {queue.name: core.known_parts.get(queue, ()) for queue in queues}
@@ -28,7 +28,7 @@ async def transact(core: Core, request: pb.TransactRequest) -> List[Sent]:
     return await _transact_in_parts(core, request, {queue.name: await layout.look_up(core, queue) for queue in queues})
 
 
-def _queues_of(request: pb.TransactRequest) -> List[QueueKey]:
+def _queues_of(request: pb.TransactRequest) -> list[QueueKey]:
     """Returns the queues of a transaction. The first one determines the shard."""
     names = [settle.queue for settle in request.settles]
     names += [cancel.queue for cancel in request.cancels]
@@ -36,19 +36,19 @@ def _queues_of(request: pb.TransactRequest) -> List[QueueKey]:
     return [QueueKey(request.namespace, name) for name in names]
 
 
-async def _transact_as_named(core: Core, request: pb.TransactRequest) -> List[Sent]:
+async def _transact_as_named(core: Core, request: pb.TransactRequest) -> list[Sent]:
     response = await calls.commit(core, _queues_of(request)[0], request)
     return [one for answer, send in zip(response.sent, request.sends) for one in sent_of(answer, len(send.messages))]
 
 
-async def _transact_in_parts(core: Core, whole: pb.TransactRequest, parts: _PartsByName) -> List[Sent]:
+async def _transact_in_parts(core: Core, whole: pb.TransactRequest, parts: _PartsByName) -> list[Sent]:
     if not any(parts.values()):
         return await _transact_as_named(core, whole)
     request = pb.TransactRequest(
         namespace=whole.namespace, request_id=whole.request_id, settles=whole.settles, cancels=whole.cancels
     )
     _name_settled_parts(request, parts)
-    positions: List[int] = []
+    positions: list[int] = []
     for send in whole.sends:
         positions += [len(positions) + position for position in _add_send(core, request, send, parts[send.queue])]
     sent = dict(zip(positions, await _transact_as_named(core, request)))
@@ -69,7 +69,7 @@ def _name_settled_parts(request: pb.TransactRequest, parts_by_name: _PartsByName
             cancel.queue = parts[index].name
 
 
-def _add_send(core: Core, request: pb.TransactRequest, send: pb.TransactSend, parts: Sequence[QueueKey]) -> List[int]:
+def _add_send(core: Core, request: pb.TransactRequest, send: pb.TransactSend, parts: Sequence[QueueKey]) -> list[int]:
     """Returns the position that each message had in `send`."""
     if not parts or not send.messages:
         request.sends.append(send)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import time
-from typing import Dict, List, Optional, Sequence, Set, Tuple
+from collections.abc import Sequence
 
 from phalanx import errors, limits
 from phalanx._core import calls, rpc
@@ -40,10 +40,10 @@ async def send(core: Core, queue: QueueKey, request: pb.SendRequest) -> pb.SendR
     return await layout.with_parts(core, queue, attempt)
 
 
-async def settle(core: Core, queue: QueueKey, consumer_id: bytes, items: List[SettleItem]) -> List[SettleOutcome]:
+async def settle(core: Core, queue: QueueKey, consumer_id: bytes, items: list[SettleItem]) -> list[SettleOutcome]:
     """Returns one outcome for each item."""
 
-    async def settle_in(target: QueueKey, share: List[SettleItem]) -> List[SettleOutcome]:
+    async def settle_in(target: QueueKey, share: list[SettleItem]) -> list[SettleOutcome]:
         outcomes = []
         for start in range(0, len(share), limits.SETTLES_PER_FRAME):
             page = share[start : start + limits.SETTLES_PER_FRAME]
@@ -51,7 +51,7 @@ async def settle(core: Core, queue: QueueKey, consumer_id: bytes, items: List[Se
             outcomes += outcomes_of(page, answer, is_repeated)
         return outcomes
 
-    async def attempt(parts: Sequence[QueueKey]) -> List[SettleOutcome]:
+    async def attempt(parts: Sequence[QueueKey]) -> list[SettleOutcome]:
         if not parts:
             return await settle_in(queue, items)
         shares = layout.by_part(items, lambda item: layout.of_token(item.token, len(parts)))
@@ -63,10 +63,10 @@ async def settle(core: Core, queue: QueueKey, consumer_id: bytes, items: List[Se
     return await layout.with_parts(core, queue, attempt)
 
 
-async def cancel_scheduled(core: Core, queue: QueueKey, sequences: List[int]) -> List[int]:
+async def cancel_scheduled(core: Core, queue: QueueKey, sequences: list[int]) -> list[int]:
     """Returns the sequences of the messages that it removed."""
 
-    async def attempt(parts: Sequence[QueueKey]) -> List[int]:
+    async def attempt(parts: Sequence[QueueKey]) -> list[int]:
         if not parts:
             return await calls.cancel_scheduled(core, queue, sequences)
         shares = layout.by_part(sorted(sequences), lambda sequence: layout.of_sequence(sequence, len(parts)))
@@ -78,11 +78,11 @@ async def cancel_scheduled(core: Core, queue: QueueKey, sequences: List[int]) ->
 
 async def receive(
     core: Core, queue: QueueKey, request: pb.ReceiveRequest, wait: float
-) -> Tuple[pb.ReceiveResponse, Sequence[QueueKey]]:
+) -> tuple[pb.ReceiveResponse, Sequence[QueueKey]]:
     """Like :func:`calls.receive`. Also returns the parts of the queue."""
     callers_id = request.request_id
 
-    async def attempt(parts: Sequence[QueueKey]) -> Tuple[pb.ReceiveResponse, Sequence[QueueKey]]:
+    async def attempt(parts: Sequence[QueueKey]) -> tuple[pb.ReceiveResponse, Sequence[QueueKey]]:
         if not parts:
             return await calls.receive(core, queue, request, wait), parts
         layout.refuse_options(selector=request.selector, held_group=request.held_group)
@@ -105,7 +105,7 @@ class _PartitionedReceive:
         self._probes = [Probe(core, part, request.consumer_id) for part in parts]
         self._request = request
         self._until = time.monotonic() + wait
-        self._asked: Dict[asyncio.Future[pb.ReceiveResponse], Probe] = {}
+        self._asked: dict[asyncio.Future[pb.ReceiveResponse], Probe] = {}
 
     async def by_sequence(self) -> pb.ReceiveResponse:
         shares = layout.by_part(self._request.sequences, lambda one: layout.of_sequence(one, len(self._probes)))
@@ -114,7 +114,7 @@ class _PartitionedReceive:
         deliveries = [delivery for response in responses for delivery in response.deliveries]
         return pb.ReceiveResponse(deliveries=deliveries, ready=sum(response.ready for response in responses))
 
-    async def repeat(self) -> Optional[pb.ReceiveResponse]:
+    async def repeat(self) -> pb.ReceiveResponse | None:
         """What an earlier call with the same request id has leased. `None` means no part remembers it."""
         answers = await layout.wait_for_all(probe.ask(0, self._request.request_id) for probe in self._probes)
         earlier = None
@@ -159,7 +159,7 @@ class _PartitionedReceive:
     def _ask(self, probe: Probe, wait: float) -> None:
         self._asked[asyncio.ensure_future(probe.ask(wait))] = probe
 
-    async def _probe_responses(self, timeout: Optional[float]) -> Set[asyncio.Future[pb.ReceiveResponse]]:
+    async def _probe_responses(self, timeout: float | None) -> set[asyncio.Future[pb.ReceiveResponse]]:
         done, _ = await asyncio.wait(list(self._asked), timeout=timeout, return_when=asyncio.FIRST_COMPLETED)
         return done
 
