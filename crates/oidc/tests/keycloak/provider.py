@@ -14,7 +14,7 @@ from typing import Any, Self
 
 from phalanx_harness import PASSWORD, TIMEOUT_S, free_ports, install, wait_until
 
-DISTRIBUTION = "org.keycloak:keycloak-quarkus-dist:26.8.4:tar.gz"
+DISTRIBUTION = "org.keycloak:keycloak-quarkus-dist:26.7.3:tar.gz"
 AUDIENCE = "phalanx"
 #: Time limit for a start, seconds. The first one creates the database.
 START_S = 600
