@@ -18,8 +18,8 @@ class Count {
         var count = new long[1];
         var builder = new StreamsBuilder();
         var input = builder.stream("count-in", Consumed.with(Serdes.String(), Serdes.String()));
-        input.groupByKey().count().toStream().foreach((key, value) -> count[0] = value);
-        input.filter((key, value) -> value.equals(arguments[3])).foreach((key, value) -> done.countDown());
+        input.groupByKey().count().toStream().foreach((_, value) -> count[0] = value);
+        input.filter((_, value) -> value.equals(arguments[3])).foreach((_, _) -> done.countDown());
         try (var streams = new KafkaStreams(builder.build(), config)) {
             streams.start();
             done.await();

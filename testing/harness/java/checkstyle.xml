@@ -29,6 +29,8 @@
     <module name="EmptyCatchBlock"/>
     <module name="EqualsHashCode"/>
     <module name="StringLiteralEquality"/>
+    <module name="UnusedCatchParameterShouldBeUnnamed"/>
+    <module name="UnusedLambdaParameterShouldBeUnnamed"/>
     <module name="UnusedLocalVariable"/>
   </module>
 </module>

@@ -14,20 +14,20 @@
     <dependency>
       <groupId>com.rabbitmq.client</groupId>
       <artifactId>amqp-client</artifactId>
-      <version>1.5.0</version>
+      <version>1.7.0</version>
       <scope>test</scope>
     </dependency>
     <dependency>
       <groupId>org.springframework.amqp</groupId>
       <artifactId>spring-rabbitmq-client</artifactId>
-      <version>4.2.0</version>
+      <version>4.2.1</version>
       <scope>test</scope>
     </dependency>
     <!-- The client's classes have these annotations, and javac warns if they are missing. -->
     <dependency>
       <groupId>com.github.spotbugs</groupId>
       <artifactId>spotbugs-annotations</artifactId>
-      <version>4.10.3</version>
+      <version>4.10.5</version>
       <scope>test</scope>
     </dependency>
   </dependencies>

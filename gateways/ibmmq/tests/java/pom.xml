@@ -14,14 +14,14 @@
     <dependency>
       <groupId>org.apache.qpid</groupId>
       <artifactId>qpid-jms-client</artifactId>
-      <version>2.10.0</version>
+      <version>2.11.0</version>
       <scope>test</scope>
     </dependency>
     <!-- Under IBM's own licence. The manual's program is compiled against it, and never runs with it. -->
     <dependency>
       <groupId>com.ibm.mq</groupId>
       <artifactId>com.ibm.mq.jakarta.client</artifactId>
-      <version>9.4.5.1</version>
+      <version>10.0.1.0</version>
       <scope>test</scope>
       <exclusions>
         <exclusion>

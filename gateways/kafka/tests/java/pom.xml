@@ -38,13 +38,13 @@
     <dependency>
       <groupId>org.springframework.boot</groupId>
       <artifactId>spring-boot-autoconfigure</artifactId>
-      <version>4.1.3</version>
+      <version>4.2.1</version>
       <scope>test</scope>
     </dependency>
     <dependency>
       <groupId>org.springframework.boot</groupId>
       <artifactId>spring-boot-kafka</artifactId>
-      <version>4.1.3</version>
+      <version>4.2.1</version>
       <scope>test</scope>
     </dependency>
   </dependencies>

@@ -14,7 +14,7 @@
     <dependency>
       <groupId>com.google.cloud</groupId>
       <artifactId>google-cloud-pubsub</artifactId>
-      <version>1.160.0</version>
+      <version>1.164.0</version>
       <scope>test</scope>
     </dependency>
     <dependency>

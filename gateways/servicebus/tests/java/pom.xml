@@ -18,7 +18,7 @@
     <dependency>
       <groupId>com.azure</groupId>
       <artifactId>azure-messaging-servicebus</artifactId>
-      <version>7.17.19</version>
+      <version>7.17.20</version>
       <scope>test</scope>
     </dependency>
     <dependency>

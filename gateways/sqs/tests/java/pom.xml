@@ -16,14 +16,14 @@
       <dependency>
         <groupId>software.amazon.awssdk</groupId>
         <artifactId>bom</artifactId>
-        <version>2.47.4</version>
+        <version>2.61.10</version>
         <type>pom</type>
         <scope>import</scope>
       </dependency>
       <dependency>
         <groupId>org.springframework</groupId>
         <artifactId>spring-framework-bom</artifactId>
-        <version>7.0.11</version>
+        <version>7.1.1</version>
         <type>pom</type>
         <scope>import</scope>
       </dependency>
@@ -34,7 +34,7 @@
     <dependency>
       <groupId>org.springframework.boot</groupId>
       <artifactId>spring-boot-autoconfigure</artifactId>
-      <version>4.1.3</version>
+      <version>4.2.1</version>
       <scope>test</scope>
     </dependency>
     <dependency>
@@ -54,6 +54,13 @@
       <artifactId>spring-cloud-aws-sns</artifactId>
       <version>4.1.0</version>
       <scope>test</scope>
+      <exclusions>
+        <!-- Only HTTP endpoints need it, and no test has one. -->
+        <exclusion>
+          <groupId>software.amazon.awssdk</groupId>
+          <artifactId>sns-message-manager</artifactId>
+        </exclusion>
+      </exclusions>
     </dependency>
     <dependency>
       <groupId>com.amazonaws</groupId>

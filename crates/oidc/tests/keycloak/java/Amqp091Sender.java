@@ -13,7 +13,7 @@ public final class Amqp091Sender {
 
     public static void main(String[] arguments) throws Exception {
         // The threads of the client would keep the process alive.
-        Thread.currentThread().setUncaughtExceptionHandler((thread, error) -> {
+        Thread.currentThread().setUncaughtExceptionHandler((_, error) -> {
             error.printStackTrace();
             System.exit(1);
         });

@@ -13,7 +13,7 @@ public final class Amqp10Sender {
 
     public static void main(String[] arguments) throws Exception {
         // The threads of the client would keep the process alive.
-        Thread.currentThread().setUncaughtExceptionHandler((thread, error) -> {
+        Thread.currentThread().setUncaughtExceptionHandler((_, error) -> {
             error.printStackTrace();
             System.exit(1);
         });
@@ -36,7 +36,7 @@ public final class Amqp10Sender {
             var status = new CompletableFuture<Publisher.Status>();
             publisher.publish(publisher.message(new byte[1]), context -> status.complete(context.status()));
             return status.get() == Publisher.Status.ACCEPTED;
-        } catch (AmqpException.AmqpSecurityException error) {
+        } catch (AmqpException.AmqpSecurityException _) {
             return false;
         }
     }

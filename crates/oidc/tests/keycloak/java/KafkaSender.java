@@ -16,7 +16,7 @@ public final class KafkaSender {
 
     public static void main(String[] arguments) throws Exception {
         // The threads of the client would keep the process alive.
-        Thread.currentThread().setUncaughtExceptionHandler((thread, error) -> {
+        Thread.currentThread().setUncaughtExceptionHandler((_, error) -> {
             error.printStackTrace();
             System.exit(1);
         });

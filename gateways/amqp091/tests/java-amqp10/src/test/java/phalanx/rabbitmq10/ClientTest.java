@@ -188,10 +188,10 @@ class ClientTest {
                     ledgers.forEach(ledger -> ledger.confirmed.add(body));
                 }
             });
-        } catch (AmqpException recovering) {
+        } catch (AmqpException _) {
             // The client takes no message until it has a new connection.
         }
-        Thread.sleep(PAUSE.toMillis());
+        Thread.sleep(PAUSE);
     }
 
     private Connection connect(Cluster.User user, String address) {

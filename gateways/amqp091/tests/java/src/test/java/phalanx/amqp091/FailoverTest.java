@@ -51,7 +51,7 @@ class FailoverTest extends RabbitScenario {
         channel.basicQos(250);
         CompletableFuture<Void> consumed = new CompletableFuture<>();
         channel.addShutdownListener(consumed::completeExceptionally);
-        channel.basicConsume(QUEUE, false, (tag, delivery) -> {
+        channel.basicConsume(QUEUE, false, (_, delivery) -> {
             channel.basicAck(delivery.getEnvelope().getDeliveryTag(), true);
             String body = text(delivery.getBody());
             if (body.equals(END)) {
@@ -59,7 +59,7 @@ class FailoverTest extends RabbitScenario {
             } else {
                 received.add(Integer.valueOf(body));
             }
-        }, tag -> consumed.completeExceptionally(new AssertionError("the consumer was cancelled")));
+        }, _ -> consumed.completeExceptionally(new AssertionError("the consumer was cancelled")));
         return consumed;
     }
 

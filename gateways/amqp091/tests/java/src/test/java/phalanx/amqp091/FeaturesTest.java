@@ -88,11 +88,11 @@ class FeaturesTest extends RabbitScenario {
     void replyComesDirectlyFromAnotherNode() throws Exception {
         Channel server = consuming.createChannel();
         String requests = server.queueDeclare().getQueue();
-        server.basicConsume(requests, true, (tag, request) -> {
+        server.basicConsume(requests, true, (_, request) -> {
             server.basicPublish("", request.getProperties().getReplyTo(), null, request.getBody());
-        }, tag -> {});
+        }, _ -> {});
         CompletableFuture<Delivery> reply = new CompletableFuture<>();
-        channel.basicConsume(REPLY_TO, true, (tag, delivery) -> reply.complete(delivery), tag -> {});
+        channel.basicConsume(REPLY_TO, true, (_, delivery) -> reply.complete(delivery), _ -> {});
         var properties = new AMQP.BasicProperties.Builder().replyTo(REPLY_TO).build();
         channel.basicPublish("", requests, properties, bytes("ping"));
         assertEquals("ping", text(await(reply).getBody()));

@@ -33,7 +33,7 @@ abstract class RabbitScenario {
     void connectToFollowers() throws Exception {
         leader = CLUSTER.leader("probe");
         var followers = Cluster.NODES.stream().filter(node -> node != leader).toList();
-        consuming = connect(followers.get(0));
+        consuming = connect(followers.getFirst());
         publishing = connect(followers.get(1));
     }
 

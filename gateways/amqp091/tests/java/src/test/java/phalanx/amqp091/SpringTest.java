@@ -123,7 +123,7 @@ class SpringTest {
         // The nack's reason is no evidence: Spring may replace it with "Channel closed by application".
         var shutdown = new CompletableFuture<ShutdownSignalException>();
         var forbidden = connect(reader, CLUSTER.address(1));
-        forbidden.addChannelListener((channel, isTransactional) ->
+        forbidden.addChannelListener((channel, _) ->
                 channel.addShutdownListener(shutdown::complete));
         assertFalse(send(forbidden, "guarded", "forbidden").ack());
         var close = assertInstanceOf(AMQP.Channel.Close.class, await(shutdown).getReason());
@@ -140,7 +140,7 @@ class SpringTest {
         listen(watcher, "watched", message -> ledger.received.add(text(message.getBody())));
         var url = "http://" + CLUSTER.secondAddress(1) + "/api/";
         var api = new Client(new ClientParameters().url(url).username(app.name()).password(app.password()));
-        var consumer = api.getQueue("/", "watched").getConsumerDetails().get(0);
+        var consumer = api.getQueue("/", "watched").getConsumerDetails().getFirst();
         var listed = api.getConnection(consumer.getChannelDetails().getConnectionName());
         api.closeConnection(listed.getName());
         Waiting.waitUntil("the connection is gone", () -> api.getConnection(listed.getName()) == null);
@@ -179,7 +179,7 @@ class SpringTest {
                 if (send(to, "numbers", body).ack()) {
                     ledger.confirmed.add(body);
                 }
-            } catch (AmqpException lostConnection) {
+            } catch (AmqpException _) {
                 Thread.sleep(RETRY_PAUSE_MS);
             }
         }

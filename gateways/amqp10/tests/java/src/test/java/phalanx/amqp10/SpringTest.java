@@ -144,12 +144,12 @@ class SpringTest {
     void oneTransactionHasSeventyReceivesOfATemplate() {
         int count = 70;
         var transaction = new TransactionTemplate(new JmsTransactionManager(cache));
-        transaction.executeWithoutResult(status -> {
+        transaction.executeWithoutResult(_ -> {
             for (int number = 0; number < count; number++) {
                 template.convertAndSend("shop.batch", "" + number);
             }
         });
-        transaction.executeWithoutResult(status -> {
+        transaction.executeWithoutResult(_ -> {
             for (int number = 0; number < count; number++) {
                 assertEquals("" + number, template.receiveAndConvert("shop.batch"));
             }

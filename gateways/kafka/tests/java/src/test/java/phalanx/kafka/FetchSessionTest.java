@@ -51,7 +51,7 @@ class FetchSessionTest {
             consumer.resume(paused);
             expect("second", paused);
 
-            int leader = consumer.partitionsFor(TOPIC).get(0).leader().id();
+            int leader = consumer.partitionsFor(TOPIC).getFirst().leader().id();
             CLUSTER.kill(leader);
             CLUSTER.restart(leader);
             send("third");

@@ -173,7 +173,7 @@ class ShareGroupTest {
             assertEquals("0:1 1:1 2:1 3:1", member.poll());
             assertNull(member.settle(ACCEPT, RELEASE, ACCEPT, RELEASE));
             var topic = group.admin.describeTopics(List.of("kill")).allTopicNames().get().get("kill");
-            CLUSTER.kill(topic.partitions().get(0).leader().id());
+            CLUSTER.kill(topic.partitions().getFirst().leader().id());
             assertEquals("1:2 3:2", member.poll());
             assertNull(member.settle(ACCEPT));
             group.produce(4, 6);

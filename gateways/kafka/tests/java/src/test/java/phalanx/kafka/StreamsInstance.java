@@ -79,7 +79,7 @@ final class StreamsInstance {
                 return new GatedProducer(producerConfig, folder);
             }
         });
-        streams.setStateListener((state, before) -> System.err.println(folder.getFileName() + ": " + state));
+        streams.setStateListener((state, _) -> System.err.println(folder.getFileName() + ": " + state));
         streams.start();
         // The instance ends with its standard input, so it does not outlive a test that is killed.
         System.in.readAllBytes();
@@ -90,7 +90,7 @@ final class StreamsInstance {
         var builder = new StreamsBuilder();
         KStream<String, String> input = builder.stream("in");
         input.groupByKey().count().toStream().mapValues(count -> "" + count).to("counts");
-        input.groupBy((key, value) -> "all")
+        input.groupBy((_, _) -> "all")
             .windowedBy(TimeWindows.ofSizeWithNoGrace(Duration.ofSeconds(10)))
             .count().toStream().map((window, count) -> KeyValue.pair(window.key(), "" + count)).to("windows");
         input.join(builder.<String, String>stream("other"), (left, right) -> left + "+" + right,

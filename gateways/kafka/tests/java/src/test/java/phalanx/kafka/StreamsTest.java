@@ -85,7 +85,7 @@ class StreamsTest {
         first.signal("STOP");
         var second = start("second", TRANSACTION_TIMEOUT);
         waitUntil("the second instance has joined", () -> !earlier.containsAll(members()), START_MAX);
-        Thread.sleep(RESTORE.toMillis());
+        Thread.sleep(RESTORE);
         Files.delete(first.folder().resolve(StreamsInstance.GATE));
         first.signal("CONT");
         waitUntil("the late commit is done", () -> values("counts").size() > 5);

@@ -54,7 +54,7 @@ record Tools(String servers) {
         var err = System.err;
         // Some tools catch what is thrown here and exit again, so the first status counts.
         var statuses = new ArrayList<Integer>();
-        Exit.setExitProcedure((status, message) -> {
+        Exit.setExitProcedure((status, _) -> {
             statuses.add(status);
             capture.close();
             throw new Exited();
@@ -72,7 +72,7 @@ record Tools(String servers) {
             System.setErr(err);
             Exit.resetExitProcedure();
         }
-        return new Outcome(statuses.get(0), output.toString(UTF_8).replaceAll("[ \t]+", " ").strip());
+        return new Outcome(statuses.getFirst(), output.toString(UTF_8).replaceAll("[ \t]+", " ").strip());
     }
 
     private static String matching(String command, Outcome outcome, String... patterns) {

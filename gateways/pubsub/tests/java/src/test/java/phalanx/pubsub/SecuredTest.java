@@ -125,7 +125,7 @@ class SecuredTest {
         }
         var acked = new CountDownLatch(1);
         var subscriber = reader.subscriber(subscription.getName(),
-            (message, reply) -> reply.ack().addListener(acked::countDown, Runnable::run)).build();
+            (_, reply) -> reply.ack().addListener(acked::countDown, Runnable::run)).build();
         subscriber.startAsync();
         waitUntil("the message is acknowledged", () -> acked.getCount() == 0);
 

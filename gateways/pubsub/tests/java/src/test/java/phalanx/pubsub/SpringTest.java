@@ -74,7 +74,7 @@ class SpringTest {
             var template = context.getBean(PubSubTemplate.class);
             var id = template.publish("orders", "three anvils", Map.of("shop", "acme")).get();
             template.nack(template.pull("billing", 1, false)).get();
-            var message = template.pullAndAck("billing", 1, false).get(0);
+            var message = template.pullAndAck("billing", 1, false).getFirst();
             assertEquals(id, message.getMessageId());
             assertEquals(Map.of("shop", "acme"), message.getAttributesMap());
         }

@@ -37,7 +37,7 @@ class SubscriberTest {
         ledger.confirmed.addAll(publish(subscription, 3000, 100));
         var limit = FlowControlSettings.newBuilder().setMaxOutstandingRequestBytes(100L << 20).build();
         running.start(clients
-            .subscriber(subscription.getName(), (got, reply) -> ledger.received.add(got.getMessageId()))
+            .subscriber(subscription.getName(), (got, _) -> ledger.received.add(got.getMessageId()))
             .setFlowControlSettings(limit));
         ledger.assertNothingLost();
     }

@@ -33,6 +33,6 @@ class SpringProgram {
     /** Replaces the default, which would look for an identity outside of the test. */
     @Bean
     TokenCredential springCloudAzureDefaultCredential() {
-        return request -> Mono.error(new IllegalStateException("the connection string has the key"));
+        return _ -> Mono.error(new IllegalStateException("the connection string has the key"));
     }
 }

@@ -172,6 +172,6 @@ class ResponsesTest {
         var messages = new ArrayList<Message>();
         Waiting.waitUntil("a message has come", () -> messages.addAll(client.receiveMessage(
             request -> request.queueUrl(url).messageAttributeNames("All").waitTimeSeconds(1)).messages()));
-        return messages.get(0);
+        return messages.getFirst();
     }
 }

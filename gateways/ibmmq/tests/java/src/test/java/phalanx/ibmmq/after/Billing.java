@@ -28,7 +28,7 @@ public class Billing {
             session.createProducer(invoices).send(invoice);
             session.commit();
             return true;
-        } catch (TransactionRolledBackException error) {
+        } catch (TransactionRolledBackException _) {
             return false;
         }
     }

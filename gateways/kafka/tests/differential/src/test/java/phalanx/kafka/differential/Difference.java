@@ -19,7 +19,7 @@ record Difference(List<Step> program, String kafka, String phalanx) {
     }
 
     Step step() {
-        return program.get(program.size() - 1);
+        return program.getLast();
     }
 
     /** Differences of one kind probably have one cause. They are counted together, and shrinking keeps it. */

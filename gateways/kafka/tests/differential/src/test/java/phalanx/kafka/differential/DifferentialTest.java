@@ -86,7 +86,7 @@ class DifferentialTest {
         long first = new Random().nextLong(FRESH_SEED_END);
         System.out.printf("# Seeds from %d, for %d s%n", first, seconds);
         long endNs = System.nanoTime() + Duration.ofSeconds(seconds).toNanos();
-        return LongStream.iterate(first, seed -> System.nanoTime() - endNs < 0, seed -> seed + 1);
+        return LongStream.iterate(first, _ -> System.nanoTime() - endNs < 0, seed -> seed + 1);
     }
 
     private static void check(Iterator<String> names, Function<String, List<Step>> programs)

@@ -118,7 +118,7 @@ final class Member implements ConsumerRebalanceListener {
         try {
             consumer.close(CloseOptions.groupMembershipOperation(operation).withTimeout(Clients.TIMEOUT));
             return true;
-        } catch (KafkaException error) {
+        } catch (KafkaException _) {
             return false;
         }
     }

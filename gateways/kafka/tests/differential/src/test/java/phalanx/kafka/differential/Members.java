@@ -96,7 +96,7 @@ final class Members {
         for (var member : members.values()) {
             for (var record : member.consume()) {
                 var partition = topics.word(record.topic()) + "-" + record.partition();
-                read.computeIfAbsent(partition, key -> new ArrayList<>()).add(record);
+                read.computeIfAbsent(partition, _ -> new ArrayList<>()).add(record);
             }
         }
         var outcome = new ArrayList<String>();

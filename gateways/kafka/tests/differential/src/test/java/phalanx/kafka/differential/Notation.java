@@ -42,7 +42,7 @@ final class Notation {
 
     static String list(List<String> items) {
         if (items.size() > SHOWN_RECORDS_MAX) {
-            return items.size() + " from " + items.get(0) + " with the hash #" + items.hashCode();
+            return items.size() + " from " + items.getFirst() + " with the hash #" + items.hashCode();
         }
         return items.isEmpty() ? "nothing" : String.join(" ", items);
     }

@@ -27,7 +27,7 @@ class ReportTest {
                 """);
         Shrinker.Judge judge = steps ->
                 List.of(new Difference(steps, "a b", steps.toString().contains("b:null") ? "b a" : "a"));
-        var shrunk = Shrinker.shrink(judge.differences(program).get(0), judge);
+        var shrunk = Shrinker.shrink(judge.differences(program).getFirst(), judge);
         assertEquals(Step.parseAll("send p t-0 b:null@-100\nread t-0 committed"), shrunk.program());
     }
 

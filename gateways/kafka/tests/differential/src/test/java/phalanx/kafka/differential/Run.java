@@ -44,7 +44,7 @@ final class Run {
         try {
             producers.awaitMarkersBefore(step);
             return take(step);
-        } catch (Step.Skipped skipped) {
+        } catch (Step.Skipped _) {
             return "skipped";
         } catch (TimeoutException error) {
             return "TimeoutException while waiting until " + error.getMessage() + members.states();

@@ -72,7 +72,7 @@ final class Survey {
                 harmlessCounts.merge(harmless.get(), 1, Integer::sum);
             } else {
                 differing.add(name);
-                var found = kinds.computeIfAbsent(difference.kind(), key -> new TreeMap<>());
+                var found = kinds.computeIfAbsent(difference.kind(), _ -> new TreeMap<>());
                 if (found.putIfAbsent(name, difference) == null) {
                     // A long run shows what it finds without waiting for its end.
                     System.out.printf("# %s at %s%n%s", name, difference.step(), difference.outcomes());
