@@ -1,5 +1,5 @@
 module phalanx.test/orders
 
-go 1.24
+go 1.27.0
 
 require github.com/rabbitmq/amqp091-go v1.17.0

@@ -1,3 +1,3 @@
 module phalanx.test/harness
 
-go 1.24
+go 1.27.0

@@ -1,6 +1,6 @@
 module phalanx.test/ibmmq
 
-go 1.26.0
+go 1.27.0
 
 require phalanx.test/harness v0.0.0
 
