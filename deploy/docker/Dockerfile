@@ -1,12 +1,12 @@
 # From the root of the repository:   docker build -f deploy/docker/Dockerfile -t phalanx .
 #
-# Both images may be others: any with Rust 1.95, bash and a C compiler to build in; any with a glibc that is no older to run in,
+# Both images may be others: any with Rust 1.100, bash and a C compiler to build in; any with a glibc that is no older to run in,
 # a shell is not needed:             docker build --build-arg BASE_IMAGE=... -f deploy/docker/Dockerfile -t phalanx .
 #
 # A faster binary, a longer build:   docker build --build-arg PGO=true -f deploy/docker/Dockerfile -t phalanx .
 #
 # Its commit in `--version`:         docker build --build-arg PHALANX_BUILD=$(git rev-parse --short=8 HEAD) ...
-ARG BUILD_IMAGE=rust:1.95-slim-bookworm
+ARG BUILD_IMAGE=rust:1.100-slim-bookworm
 ARG BASE_IMAGE=debian:bookworm-slim
 # Only the training for PGO runs Python, and that of Debian 12 is too old for it.
 ARG PYTHON_IMAGE=python:3.14-slim-bookworm

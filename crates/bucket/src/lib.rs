@@ -116,6 +116,7 @@ fn open(name: &str) -> Result<(Arc<AmazonS3>, Path), Error> {
         return Err(Error::Name);
     }
     // Fails if a provider was installed before; that one is used then.
+    #[expect(deprecated, reason = "the other provider is a large C library: see ADR 0013")]
     let _ = rustls::crypto::ring::default_provider().install_default();
     let builder = AmazonS3Builder::from_env().with_bucket_name(bucket);
     let store = builder.with_http_connector(http::SlowConnector::default()).build()?;

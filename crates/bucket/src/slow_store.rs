@@ -64,6 +64,7 @@ impl Store {
         let endpoint = format!("http://{}", listener.local_addr().unwrap());
         let routes = Router::new().fallback(answer).with_state(Arc::clone(self));
         tokio::spawn(async move { axum::serve(listener, routes).await });
+        #[expect(deprecated, reason = "the other provider is a large C library: see ADR 0013")]
         let _ = rustls::crypto::ring::default_provider().install_default();
         let builder =
             AmazonS3Builder::new().with_endpoint(endpoint).with_bucket_name("backups").with_region("here");
@@ -77,7 +78,7 @@ impl Store {
     fn is_never_answered(&self) -> bool {
         self.requests.fetch_add(1, Ordering::Relaxed);
         self.unanswered_left
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1))
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1))
             .is_ok()
     }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use rand::rngs::SmallRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 
 use crate::id::Id;
 use crate::limits::{BACKOFF_MAX, BACKOFF_MIN, RETRY_AFTER_MAX};

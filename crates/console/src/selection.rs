@@ -3,7 +3,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use phalanx_client::{MessageState, Peek, Selection};
 use phalanx_formats::parse;
 
@@ -89,7 +89,7 @@ impl MessageSearch {
     }
 
     /// The conditions as a list, for somebody who is about to act on them.
-    pub fn describe(&self) -> Markup {
+    pub fn describe(&self) -> Html {
         html! {
             @if self.state.2.is_some() { li { "State: " (self.state.1.to_lowercase()) } }
             @for (label, text) in

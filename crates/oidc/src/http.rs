@@ -34,6 +34,7 @@ impl IssuerClient {
         check_url(issuer)?;
         let issuer = IssuerUrl::new(issuer.to_owned()).map_err(|error| IssuerError::with_causes(&error))?;
         // This fails if a provider was installed before, which does as well.
+        #[expect(deprecated, reason = "the other provider is a large C library: see ADR 0013")]
         let _ = tokio_rustls::rustls::crypto::ring::default_provider().install_default();
         // Calls are rare, so a firewall would often have dropped an idle connection.
         let mut builder =

@@ -38,6 +38,6 @@ impl UnreadableEntries {
     pub(crate) fn note_known_purge(&self, upto: u64) {
         let clear = |ahead| (ahead <= upto + 1).then_some(0);
         // An error only says that openraft is still behind.
-        let _ = self.purged_ahead.fetch_update(Ordering::Relaxed, Ordering::Relaxed, clear);
+        let _ = self.purged_ahead.try_update(Ordering::Relaxed, Ordering::Relaxed, clear);
     }
 }

@@ -45,12 +45,11 @@ pub fn words_if_used(kind: u64, values: &[u64]) -> u64 {
 #[must_use]
 pub fn bytes(bytes: &[u8]) -> u64 {
     let mut hash = fold(bytes.len() as u64 ^ K2, K1);
-    let mut pairs = bytes.chunks_exact(16);
-    for pair in &mut pairs {
+    let (pairs, rest) = bytes.as_chunks::<16>();
+    for pair in pairs {
         let (a, b) = pair.split_at(8);
         hash = fold(read(a) ^ hash, read(b) ^ K1).wrapping_add(hash);
     }
-    let rest = pairs.remainder();
     if rest.len() > 8 {
         let (a, b) = rest.split_at(8);
         hash = fold(read(a) ^ hash, read(b) ^ K1).wrapping_add(hash);

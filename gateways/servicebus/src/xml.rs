@@ -119,8 +119,8 @@ impl TreeBuilder {
                 let child = std::mem::replace(&mut self.current, parent);
                 self.current.children.push(child);
             }
-            Event::Text(text) => self.current.text += &String::from_utf8_lossy(text),
-            Event::CData(text) => self.current.text += &String::from_utf8_lossy(text),
+            Event::Text(text) => self.current.text += text,
+            Event::CData(text) => self.current.text += text,
             Event::GeneralRef(reference) => self.add_reference(reference)?,
             Event::DocType(_) => return Err("a document type (DTD) is not allowed".to_owned()),
             _ => {}
@@ -133,14 +133,13 @@ impl TreeBuilder {
             return Err(format!("elements are nested more than {DEPTH_MAX} deep"));
         }
         self.count_node()?;
-        let mut element = Element::new(local_name(&String::from_utf8_lossy(start.name().0)));
+        let mut element = Element::new(local_name(start.name().0));
         // Of a repeated attribute the first counts.
         for attribute in start.attributes().with_checks(false) {
             self.count_node()?;
             let attribute = attribute.map_err(|error| error.to_string())?;
-            let value = String::from_utf8_lossy(&attribute.value);
-            let value = unescape(&value).map_err(|error| error.to_string())?;
-            element = element.with_attribute(&String::from_utf8_lossy(attribute.key.0), &value);
+            let value = unescape(&attribute.value).map_err(|error| error.to_string())?;
+            element = element.with_attribute(attribute.key.0, &value);
         }
         self.ancestors.push(std::mem::replace(&mut self.current, element));
         Ok(())
@@ -150,7 +149,7 @@ impl TreeBuilder {
         match reference.resolve_char_ref().map_err(|error| error.to_string())? {
             Some(character) => self.current.text.push(character),
             None => {
-                let predefined = resolve_xml_entity(&String::from_utf8_lossy(reference));
+                let predefined = resolve_xml_entity(reference);
                 self.current.text += predefined.ok_or("only the five entities of XML itself are allowed")?;
             }
         }

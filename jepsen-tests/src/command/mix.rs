@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom as _;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 
 use super::processes::figure;
 use crate::edn::Edn;
@@ -59,8 +59,7 @@ impl Mix {
         }
         let with_clients: Vec<_> =
             workload_names().filter(|name| BESIDE.iter().all(|row| row.0 != *name)).collect();
-        let mut workloads: Vec<_> =
-            with_clients.choose_multiple(&mut random, workload_count).copied().collect();
+        let mut workloads: Vec<_> = with_clients.sample(&mut random, workload_count).copied().collect();
         workloads.extend(BESIDE.iter().filter(|row| random.random_ratio(row.1, 100)).map(|row| row.0));
         if workloads.contains(&"cold-copy") && !workloads.contains(&"standby") {
             workloads.push("standby");

@@ -7,13 +7,12 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use fuser::{
-    BackgroundSession, BsdFileFlags, Config, Errno, FileAttr, FileHandle, FileType, Filesystem, FopenFlags,
-    Generation, INodeNo, LockOwner, MountOption, OpenFlags, RenameFlags, ReplyAttr, ReplyCreate, ReplyData,
-    ReplyDirectory, ReplyEmpty, ReplyEntry, ReplyOpen, ReplyStatfs, ReplyWrite, Request, TimeOrNow,
-    WriteFlags,
+    BackgroundSession, Config, Errno, FallocateFlags, FileAttr, FileHandle, FileType, Filesystem, FopenFlags,
+    Generation, INodeNo, LockOwner, Mode, MountOption, OpenFlags, Owner, RenameFlags, ReplyAttr, ReplyCreate,
+    ReplyData, ReplyDirectory, ReplyEmpty, ReplyEntry, ReplyOpen, ReplyStatfs, ReplyWrite, Request,
+    SecurityContext, SetAttr, WriteFlags,
 };
 use parking_lot::Mutex;
-use rustix::fs::FallocateFlags;
 
 use super::pace::{DiskSpeed, Pace};
 use super::tree::{FileTree, ROOT, Refusal};
@@ -201,27 +200,28 @@ impl Filesystem for Mounted {
         &self,
         _: &Request,
         ino: INodeNo,
-        _mode: Option<u32>,
-        _uid: Option<u32>,
-        _gid: Option<u32>,
-        size: Option<u64>,
-        _atime: Option<TimeOrNow>,
-        _mtime: Option<TimeOrNow>,
-        _ctime: Option<SystemTime>,
+        change: SetAttr,
         _fh: Option<FileHandle>,
-        _crtime: Option<SystemTime>,
-        _chgtime: Option<SystemTime>,
-        _bkuptime: Option<SystemTime>,
-        _flags: Option<BsdFileFlags>,
+        _kill_suid_gid: bool,
         reply: ReplyAttr,
     ) {
         let mut tree = self.tree.lock();
-        let cut = size.map_or(Ok(()), |size| tree.set_length(ino.0, size));
+        let cut = change.size.map_or(Ok(()), |size| tree.set_length(ino.0, size));
         let attributes = cut.and_then(|()| attributes(&tree, ino.0));
         answer!(reply, attributes, |attributes| reply.attr(&CACHE_TTL, &attributes));
     }
 
-    fn mkdir(&self, _: &Request, parent: INodeNo, name: &OsStr, _mode: u32, _umask: u32, reply: ReplyEntry) {
+    fn mkdir(
+        &self,
+        _: &Request,
+        parent: INodeNo,
+        name: &OsStr,
+        _mode: Mode,
+        _umask: Mode,
+        _: Owner,
+        _: &[SecurityContext<'_>],
+        reply: ReplyEntry,
+    ) {
         let made = self.tree.lock().make(parent.0, name, true);
         self.entry(made, reply);
     }
@@ -247,13 +247,14 @@ impl Filesystem for Mounted {
         newparent: INodeNo,
         newname: &OsStr,
         _flags: RenameFlags,
+        _: Option<Owner>,
         reply: ReplyEmpty,
     ) {
         let renamed = self.tree.lock().rename((parent.0, name), (newparent.0, newname));
         answer!(reply, renamed, |()| reply.ok());
     }
 
-    fn open(&self, _: &Request, ino: INodeNo, _flags: OpenFlags, reply: ReplyOpen) {
+    fn open(&self, _: &Request, ino: INodeNo, _flags: OpenFlags, _kill_suid_gid: bool, reply: ReplyOpen) {
         self.tree.lock().opened(ino.0);
         reply.opened(FileHandle(0), self.open_flags);
     }
@@ -263,9 +264,12 @@ impl Filesystem for Mounted {
         _: &Request,
         parent: INodeNo,
         name: &OsStr,
-        _mode: u32,
-        _umask: u32,
-        _flags: i32,
+        _mode: Mode,
+        _umask: Mode,
+        _flags: OpenFlags,
+        _kill_suid_gid: bool,
+        _: Owner,
+        _: &[SecurityContext<'_>],
         reply: ReplyCreate,
     ) {
         let mut tree = self.tree.lock();
@@ -324,13 +328,13 @@ impl Filesystem for Mounted {
         _fh: FileHandle,
         offset: u64,
         length: u64,
-        mode: i32,
+        mode: FallocateFlags,
         reply: ReplyEmpty,
     ) {
         let mut tree = self.tree.lock();
         let end = offset + length;
-        let allocated = match FallocateFlags::from_bits_retain(mode.cast_unsigned()) {
-            FallocateFlags::KEEP_SIZE => tree.allocate(ino.0, end),
+        let allocated = match mode {
+            FallocateFlags::FALLOC_FL_KEEP_SIZE => tree.allocate(ino.0, end),
             flags if flags.is_empty() => {
                 tree.metadata(ino.0).and_then(|(_, before)| tree.set_length(ino.0, end.max(before)))
             }

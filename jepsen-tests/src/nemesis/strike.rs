@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use phalanx_client::{Client, NodeChange};
 use rand::rngs::SmallRng;
 use rand::seq::SliceRandom as _;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 
 use super::shards::add_and_use;
 use super::{Fault, Strike};

@@ -6,7 +6,7 @@ use std::ops::Range;
 
 use phalanx_client::Client;
 use rand::rngs::SmallRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 
 use super::standby::wait_until_current;
 use crate::cluster::Cluster;

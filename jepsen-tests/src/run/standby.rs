@@ -7,7 +7,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use phalanx_client::{Client, PromoteMode};
 use rand::rngs::SmallRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 
 use super::Settings;
 use super::finish::note_panics;

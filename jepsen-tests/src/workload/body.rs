@@ -1,7 +1,7 @@
 //! Bodies of messages. Each carries its number, and a large one shows whether any of its bytes has changed.
 
 use rand::rngs::SmallRng;
-use rand::{RngCore as _, SeedableRng as _};
+use rand::{Rng as _, SeedableRng as _};
 
 /// A message is large if its number is a multiple of this. It is odd, because even and odd numbers go to
 /// different subscriptions.

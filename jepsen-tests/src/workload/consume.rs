@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use phalanx_client::{Delivery, Error};
-use rand::Rng as _;
+use rand::RngExt as _;
 use tokio::task::JoinSet;
 
 use super::Actor;

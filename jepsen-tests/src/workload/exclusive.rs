@@ -4,7 +4,7 @@ use std::future::Future;
 use std::time::Duration;
 
 use phalanx_client::{Error, Id, Message, QueueSettings};
-use rand::Rng as _;
+use rand::RngExt as _;
 
 use super::client::is_unknown;
 use super::consume::PAUSE;

@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use phalanx_client::{Client, Delivery, Error, Message, QueueSettings};
-use rand::Rng as _;
+use rand::RngExt as _;
 use tokio::task::JoinSet;
 
 use super::client::{RecordedCalls, is_unknown};

@@ -29,7 +29,7 @@ use std::time::Duration;
 
 use phalanx_client::{Client, Conditions, Policy, QueueSettings, SubscriptionSettings, TopicSettings};
 use rand::rngs::SmallRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 

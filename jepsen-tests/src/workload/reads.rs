@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use phalanx_client::{Client, Error, Peek, PeekPage};
-use rand::Rng as _;
+use rand::RngExt as _;
 
 use super::Actor;
 use super::client::RecordedCalls;

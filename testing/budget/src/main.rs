@@ -83,7 +83,7 @@ fn check(path: &Path, write: bool) -> Result<bool, Error> {
         false => Baseline::parse(&std::fs::read_to_string(path).map_err(unreadable)?)?,
     };
     let mut table = Table::new();
-    table.load_preset(ASCII_MARKDOWN);
+    table.load_style(ASCII_MARKDOWN);
     table.set_header(["operation", "for each message", "instructions", "baseline", "verdict"]);
     let (mut counts, mut is_good) = (Vec::new(), true);
     for operation in OPERATIONS {

@@ -26,7 +26,6 @@ mod world;
 use std::process::ExitCode;
 
 /// Runs the program. The arguments of this process name the command.
-#[must_use]
 pub fn main() -> ExitCode {
     if let Some(failed) = command::run_as_rustc_wrapper() {
         return failed;

@@ -192,10 +192,7 @@ impl LoadState {
     /// Takes one message from the quota. Returns `false` if none is left.
     fn take_from_quota(&self) -> bool {
         self.count_until.is_some()
-            || self
-                .quota
-                .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1))
-                .is_ok()
+            || self.quota.try_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1)).is_ok()
     }
 }
 

@@ -248,7 +248,10 @@ async fn a_client_certificate_names_the_caller_of_an_amqp_connection() {
     roots.add(CertificateDer::from_pem_file(ca).expect("PEM")).expect("a CA");
     let chain = vec![CertificateDer::from_pem_file(file("app.pem")).expect("PEM")];
     let key = PrivateKeyDer::from_pem_file(file("app.key")).expect("PEM");
-    let config = ClientConfig::builder().with_root_certificates(roots).with_client_auth_cert(chain, key);
+    #[expect(deprecated, reason = "the other provider is a large C library: see ADR 0013")]
+    let builder = ClientConfig::builder_with_provider(rustls::crypto::ring::default_provider().into());
+    let builder = builder.with_safe_default_protocol_versions().expect("ring has them");
+    let config = builder.with_root_certificates(roots).with_client_auth_cert(chain, key);
     let config = std::sync::Arc::new(config.expect("they fit"));
     let start_ok = b"\0\x0a\0\x0b\0\0\0\0\x08EXTERNAL\0\0\0\0\x05en_US".as_slice();
     let (tune_ok, open) = (b"\0\x0a\0\x1f\0\x01\0\0\x20\0\0\0", b"\0\x0a\0\x28\x01/\0\0");

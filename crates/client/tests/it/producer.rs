@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use phalanx_client::{Error, Message, Producer};
 use rand::rngs::SmallRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use tokio::time::{Instant, timeout};
 
 use crate::fake::{Cluster, Fault};

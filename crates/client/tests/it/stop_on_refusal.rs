@@ -6,7 +6,7 @@ use futures::future::join_all;
 use futures::stream::{self, StreamExt as _};
 use phalanx_client::{Error, Producer, Sent};
 use rand::rngs::SmallRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 
 use crate::fake::{Cluster, Fault};
 

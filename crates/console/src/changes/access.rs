@@ -1,7 +1,7 @@
 //! Changes users and roles: their rules, roles, quotas and passwords. Each change carries the version that
 //! the operator saw, so that a concurrent change is detected.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use phalanx_client::{Access, AccessAction, AccessNames, AccessRule, Quota};
 use phalanx_formats::parse;
 
@@ -227,7 +227,7 @@ fn rule_command(request: &PageRequest, words: &str, subject: &str, rule: &Access
 fn confirmation(
     request: &PageRequest,
     title: String,
-    content: Markup,
+    content: Html,
     command: ShellCommand,
     is_destructive: bool,
 ) -> Confirmation {

@@ -1,7 +1,7 @@
 //! Cluster operations: drain, replace or remove a node, transfer a shard's leadership, and rebalance
 //! replicas.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use phalanx_client::{AccessAction, NodeChange};
 use phalanx_operator::cluster::group_name;
 
@@ -115,7 +115,7 @@ fn is_final(change: NodeChange) -> bool {
 async fn confirmation(
     request: &PageRequest,
     title: String,
-    content: Markup,
+    content: Html,
     command: ShellCommand,
 ) -> Confirmation {
     let missing = Permissions::read(request, "").await.lacks(AccessAction::Cluster);

@@ -3,7 +3,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use phalanx_client::{AccessAction, Error, MessageState, QueueInfo, Selection, SelectionAction};
 use phalanx_formats::parse;
 use phalanx_operator::messages::{InspectedQueue, JobOptions, JobProgress};
@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use super::{Confirmation, Done, check_name_field, name_field, seen_field, text_field};
 use crate::html::command::ShellCommand;
-use crate::html::text::{Visible, listed, messages, span, thousands, unix_ms};
+use crate::html::text::{Visible, is_blank, listed, messages, span, thousands, unix_ms};
 use crate::html::widgets::{Tone, banner, name};
 use crate::queue_facts::{count_in, inspect, subscription_names};
 use crate::selection::{MessageSearch, sequences};
@@ -176,7 +176,7 @@ pub fn end_lease_link(request: &PageRequest, sequence: u64) -> Link {
 }
 
 /// Where messages will go, and which will stay.
-fn forecast(progress: &JobProgress) -> Markup {
+fn forecast(progress: &JobProgress) -> Html {
     let tone = if progress.is_failure() { Tone::Bad } else { Tone::Warning };
     html! {
         @for (source, count) in &progress.targets {
@@ -286,7 +286,7 @@ impl<'a> JobPlan<'a> {
         })
     }
 
-    fn explanation(&self, amount: &str, info: &QueueInfo) -> Markup {
+    fn explanation(&self, amount: &str, info: &QueueInfo) -> Html {
         let conditions = self.search.describe();
         html! {
             p {
@@ -312,7 +312,7 @@ impl<'a> JobPlan<'a> {
                     "before the job reaches them."
                 }
             }
-            @if !conditions.0.is_empty() || !self.sequences.is_empty() {
+            @if !is_blank(&conditions) || !self.sequences.is_empty() {
                 ul {
                     (conditions)
                     @if !self.sequences.is_empty() { li { "Sequences: " (listed(&self.sequences)) } }

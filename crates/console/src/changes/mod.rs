@@ -20,7 +20,7 @@ pub mod subscription;
 
 use futures::future::BoxFuture;
 use http::StatusCode;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::html::command::ShellCommand;
 use crate::html::text::Visible;
@@ -36,7 +36,7 @@ pub struct Confirmation {
     pub section: &'static str,
     pub title: String,
     /// What will happen, and the fields of the form.
-    pub content: Markup,
+    pub content: Html,
     pub command: ShellCommand,
     pub button: String,
     /// Whether the change cannot be undone.
@@ -49,12 +49,12 @@ pub struct Confirmation {
 /// What a change has done, and the page to go on with.
 pub struct Done {
     /// `None`: the line of a job says it.
-    pub notice: Option<Markup>,
+    pub notice: Option<Html>,
     pub next: Link,
 }
 
 impl Done {
-    pub fn new(notice: Markup, next: Link) -> Self {
+    pub fn new(notice: Html, next: Link) -> Self {
         Self { notice: Some(notice), next }
     }
 }
@@ -134,7 +134,7 @@ fn render(request: &PageRequest, confirmation: Confirmation, error: Option<&Page
 }
 
 /// A field with what was typed into it, or else with `initial`.
-fn text_field(request: &PageRequest, field: &str, label: &str, initial: &str, hint: &str) -> Markup {
+fn text_field(request: &PageRequest, field: &str, label: &str, initial: &str, hint: &str) -> Html {
     html! {
         label {
             (label)
@@ -146,18 +146,18 @@ fn text_field(request: &PageRequest, field: &str, label: &str, initial: &str, hi
 }
 
 /// A field for several lines. HTML drops the first line break of it.
-fn text_area(request: &PageRequest, field: &str, label: &str, initial: &str, rows: usize) -> Markup {
+fn text_area(request: &PageRequest, field: &str, label: &str, initial: &str, rows: usize) -> Html {
     let text = request.params.get(field).unwrap_or(initial);
     html! { label { (label) textarea name=(field) rows=(rows) spellcheck="false" { "\n" (text) } } }
 }
 
 /// Carries what the operator saw, such as a uid, through the form and its resubmissions.
-fn seen_field(request: &PageRequest, field: &str, current: u64) -> Markup {
+fn seen_field(request: &PageRequest, field: &str, current: u64) -> Html {
     html! { input type="hidden" name=(field) value=(request.params.seen(field).unwrap_or(current)); }
 }
 
 /// Asks for the name of what will be lost.
-fn name_field(expected: &str) -> Markup {
+fn name_field(expected: &str) -> Html {
     html! {
         label {
             span { "Type " (name(expected)) " to confirm" }

@@ -1,6 +1,6 @@
 //! Runs an action on a gateway's object, provided that it still matches its preview.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use phalanx_gateway::objects::{Action, Inputs, Kind, Object, ObjectError, ObjectId, Outcome, Section};
 use phalanx_gateway::test_message::SEND;
 
@@ -90,7 +90,7 @@ fn needs_name(kind: &Kind, object: &Object, action: &Action) -> bool {
     action.name == DELETE && !(kind.section == Section::Routing && object.parent.is_some())
 }
 
-fn preview(request: &PageRequest, typed: &Inputs, outcome: &Outcome) -> Markup {
+fn preview(request: &PageRequest, typed: &Inputs, outcome: &Outcome) -> Html {
     let confirmed = if outcome.confirmed_inputs.is_empty() { typed } else { &outcome.confirmed_inputs };
     html! {
         (object_detail::outcome(request, outcome))

@@ -1,6 +1,6 @@
 //! Creates, changes and deletes a policy.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use phalanx_client::{AccessAction, Extended, Policy};
 use phalanx_formats::parse;
 
@@ -133,7 +133,7 @@ async fn current(request: &PageRequest) -> PageResult<Extended<Policy>> {
     found.ok_or_else(|| PageError::Input(format!("There is no policy {}.", request.name())))
 }
 
-async fn reach(request: &PageRequest, pattern: &str) -> Markup {
+async fn reach(request: &PageRequest, pattern: &str) -> Html {
     let matching = if pattern.is_empty() { None } else { queues_matching(request, pattern).await };
     html! { @if let Some(page) = matching { "The pattern fits " (counted(page.matching, "queue")) " now." } }
 }

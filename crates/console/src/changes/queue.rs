@@ -1,6 +1,6 @@
 //! Purges a queue or a subscription, deletes it, or moves it to another shard.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use phalanx_client::{AccessAction, QueueInfo};
 
 use super::removal::{Removal, RemovalTarget};
@@ -130,7 +130,7 @@ pub async fn move_to_shard(request: &PageRequest) -> PageResult<Done> {
 }
 
 /// Names what goes, and asks for the name if that is anything.
-fn losses(request: &PageRequest, info: &QueueInfo) -> Markup {
+fn losses(request: &PageRequest, info: &QueueInfo) -> Html {
     let kinds = [
         (info.ready.saturating_sub(info.delayed), "waiting"),
         (info.delayed, "delayed"),

@@ -1,6 +1,6 @@
 //! The form fields for the settings of a queue, a subscription or a policy.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use phalanx_client::{AppliedPolicy, Extended, QueueSettings};
 use phalanx_formats::settings::{Category, Setting};
 
@@ -21,7 +21,7 @@ pub struct SettingsForm<'a> {
 
 impl SettingsForm<'_> {
     /// `first` is the flag of a setting that goes to the front, and gets the focus.
-    pub fn fields(&self, first: Option<&str>) -> Markup {
+    pub fn fields(&self, first: Option<&str>) -> Html {
         let mut settings = self.settings.clone();
         settings.sort_by_key(|setting| Some(setting.flag) != first);
         let (common, rare) = settings.split_at(COMMON_COUNT);
@@ -108,7 +108,7 @@ impl SettingsForm<'_> {
         }
     }
 
-    fn field(&self, setting: &Setting, has_focus: bool) -> Markup {
+    fn field(&self, setting: &Setting, has_focus: bool) -> Html {
         let text = self.text(setting);
         let (inherited, policy) =
             inherited(setting, &self.current, self.policies.as_deref().unwrap_or_default());

@@ -1,6 +1,6 @@
 //! Renders a message in which a gateway has packed a batch of records.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use phalanx_client::Message;
 use phalanx_gateway::Protocols;
 use phalanx_operator::messages::MessageView;
@@ -27,7 +27,7 @@ pub fn body_excerpt(protocols: Protocols, message: &Message, view: &MessageView,
 }
 
 /// A page of the records, from the position `first` on. It needs the whole body.
-pub fn records(protocols: Protocols, message: &Message, first: usize, here: &Link) -> Markup {
+pub fn records(protocols: Protocols, message: &Message, first: usize, here: &Link) -> Html {
     let Some(((_, count), records)) = protocols.packed_count(message).zip(protocols.unpack(message)) else {
         return empty("The body is not a valid batch.", None);
     };

@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::de::IgnoredAny;
 
 use super::text::escape;
@@ -21,7 +21,7 @@ pub fn is_text(part: &[u8]) -> bool {
 }
 
 /// Indents and colours a body that [`is_json`]. `found` is marked wherever it stands.
-pub fn json(body: &[u8], found: &str) -> Markup {
+pub fn json(body: &[u8], found: &str) -> Html {
     let text = str::from_utf8(body).unwrap_or_default();
     let tokens = tokens(text);
     let mut depth = 0_usize;
@@ -47,13 +47,13 @@ pub fn json(body: &[u8], found: &str) -> Markup {
     }
 }
 
-pub fn text(part: &[u8], found: &str) -> Markup {
+pub fn text(part: &[u8], found: &str) -> Html {
     // HTML drops a line break at the beginning of `pre`.
     html! { pre { "\n" (marked(part, found)) } }
 }
 
 /// `offset` is where `part` begins in its body.
-pub fn hex(part: &[u8], offset: usize) -> Markup {
+pub fn hex(part: &[u8], offset: usize) -> Html {
     let mut lines = String::new();
     for (index, bytes) in part.chunks(HEX_BYTES_PER_LINE).enumerate() {
         let digits: Vec<String> = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
@@ -67,7 +67,7 @@ pub fn hex(part: &[u8], offset: usize) -> Markup {
     html! { pre { (lines) } }
 }
 
-fn marked(bytes: &[u8], found: &str) -> Markup {
+fn marked(bytes: &[u8], found: &str) -> Html {
     let text = escape(bytes, true);
     let found = escape(found.as_bytes(), true);
     html! {
@@ -110,7 +110,7 @@ fn string_length(json: &[u8]) -> usize {
 mod tests {
     use super::*;
 
-    fn without_tags(markup: Markup) -> String {
+    fn without_tags(markup: Html) -> String {
         let html = markup.into_string();
         html.split('<')
             .map(|piece| piece.split_once('>').unwrap_or_default().1)

@@ -1,6 +1,6 @@
 //! The diagram of where messages went: the accepted messages split into one band for each outcome.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use phalanx_client::{Books, EndCount};
 use phalanx_operator::books::{
     ObjectBooks, UPPER_BOUND_NOTE, discard_reasons, explanation, label, last_discard,
@@ -29,7 +29,7 @@ struct FateRow {
 }
 
 /// `scope` says whose messages these are, if not those of the page's object alone.
-pub fn cards(read: &PageResult<ObjectBooks>, scope: Option<&str>) -> Markup {
+pub fn cards(read: &PageResult<ObjectBooks>, scope: Option<&str>) -> Html {
     html! {
         div #books.stack data-live {
             @match read {
@@ -48,7 +48,7 @@ pub fn cards(read: &PageResult<ObjectBooks>, scope: Option<&str>) -> Markup {
 
 /// Renders the unroutable messages for the page of an exchange. A diagram would suggest that the exchange had
 /// lost everything it accepted.
-pub fn unrouted(read: &PageResult<ObjectBooks>) -> Markup {
+pub fn unrouted(read: &PageResult<ObjectBooks>) -> Html {
     let content = match read {
         Ok(all) => html! {
             div.empty { p {
@@ -69,7 +69,7 @@ pub fn unrouted(read: &PageResult<ObjectBooks>) -> Markup {
 }
 
 /// Why there are no books.
-fn failure(error: &PageError) -> Markup {
+fn failure(error: &PageError) -> Html {
     match error {
         PageError::Cluster(cause) if cause.needs_feature_level() => {
             empty("This is counted once the cluster is upgraded to feature level 10.", None)
@@ -78,7 +78,7 @@ fn failure(error: &PageError) -> Markup {
     }
 }
 
-fn picture(title: &str, books: &Books, scope: Option<&str>) -> Markup {
+fn picture(title: &str, books: &Books, scope: Option<&str>) -> Html {
     let rows = fates(books);
     let verdict = html! {
         @if let Some(at) = books.deleted_at { span.quiet { "deleted " (minute(at)) } }
@@ -142,7 +142,7 @@ fn fates(books: &Books) -> Vec<FateRow> {
     rows
 }
 
-fn bands(rows: &[FateRow], accepted: u64) -> Markup {
+fn bands(rows: &[FateRow], accepted: u64) -> Html {
     let height = ROW_HEIGHT * rows.len() as f64;
     let thickness = |row: &FateRow| (TRUNK_HEIGHT * row.count as f64 / accepted as f64).max(BAND_HEIGHT_MIN);
     let mut left_top = (height - rows.iter().map(thickness).sum::<f64>()) / 2.0;
@@ -165,7 +165,7 @@ fn bands(rows: &[FateRow], accepted: u64) -> Markup {
     }
 }
 
-fn list_item(row: &FateRow, accepted: u64) -> Markup {
+fn list_item(row: &FateRow, accepted: u64) -> Html {
     html! {
         li class=(row.class) {
             strong { (thousands(row.count)) " " small { (share(row.count, accepted)) } } " "

@@ -4,7 +4,7 @@
 use std::fmt::Write as _;
 use std::time::{Duration, SystemTime};
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use phalanx_client::{History, HistorySample};
 
 use super::text::{NO_VALUE, minute, rate, rfc3339, since, span, thousands};
@@ -24,7 +24,7 @@ const LABEL_DISTANCE: f64 = 12.0;
 type Series = (&'static str, fn(&HistorySample) -> f64);
 
 /// The two charts of the last hour: rates, and the backlog.
-pub fn history(history: &PageResult<History>) -> Markup {
+pub fn history(history: &PageResult<History>) -> Html {
     let rates: [Series; 2] = [("sent", |s| s.sent_per_second), ("acked", |s| s.acked_per_second)];
     let backlog: [Series; 1] = [("waiting", |s| s.waiting as f64)];
     html! {
@@ -44,7 +44,7 @@ pub fn history(history: &PageResult<History>) -> Markup {
     }
 }
 
-fn chart(title: &str, samples: &[HistorySample], lines: &[Series]) -> Markup {
+fn chart(title: &str, samples: &[HistorySample], lines: &[Series]) -> Html {
     let [first, .., last] = samples else {
         return card(title, html! {}, html! { p.empty { "The first numbers come within a minute." } });
     };
@@ -88,7 +88,7 @@ fn chart(title: &str, samples: &[HistorySample], lines: &[Series]) -> Markup {
 }
 
 /// A chart of samples at even intervals, the last one now. Nothing until there are two.
-pub fn trend(title: &str, samples: &[Option<u64>]) -> Markup {
+pub fn trend(title: &str, samples: &[Option<u64>]) -> Html {
     let known: Vec<u64> = samples.iter().flatten().copied().collect();
     let [first, .., last] = known[..] else { return html! {} };
     let (step, steps) = axis(known.iter().copied().max().unwrap_or(0) as f64);
@@ -110,7 +110,7 @@ pub fn trend(title: &str, samples: &[Option<u64>]) -> Markup {
 }
 
 /// A chart of samples at even intervals that is small enough for a table row.
-pub fn sparkline_with_gaps(samples: &[Option<u64>]) -> Markup {
+pub fn sparkline_with_gaps(samples: &[Option<u64>]) -> Html {
     let highest = samples.iter().flatten().copied().max().unwrap_or(0).max(1);
     html! {
         @if samples.iter().flatten().count() < 2 { span.quiet { (NO_VALUE) } } @else {
@@ -131,7 +131,7 @@ fn path_with_gaps(samples: &[Option<u64>], top: f64) -> String {
     points.split(Option::is_none).map(|run| path(run.iter().flatten().copied())).collect()
 }
 
-fn grid(step: f64, steps: u32) -> Markup {
+fn grid(step: f64, steps: u32) -> Html {
     html! {
         @for index in 0..=steps {
             @let y = format!("{:.1}%", 100.0 - f64::from(index) / f64::from(steps) * 100.0);
@@ -142,7 +142,7 @@ fn grid(step: f64, steps: u32) -> Markup {
 }
 
 /// The numbers of a chart, for those who do not see it.
-fn numbers(title: &str, samples: &[HistorySample], lines: &[Series]) -> Markup {
+fn numbers(title: &str, samples: &[HistorySample], lines: &[Series]) -> Html {
     let labels: Vec<&str> = ["Time"].into_iter().chain(lines.iter().map(|line| line.0)).collect();
     let rows = html! {
         @for sample in samples.iter().rev().step_by(samples.len().div_ceil(TABLE_ROWS_MAX)) {
@@ -153,7 +153,7 @@ fn numbers(title: &str, samples: &[HistorySample], lines: &[Series]) -> Markup {
 }
 
 /// The backlog of a queue, small enough for a row.
-pub fn sparkline(values: &[u64]) -> Markup {
+pub fn sparkline(values: &[u64]) -> Html {
     let highest = values.iter().copied().max().unwrap_or(0).max(1) as f64;
     let last = values.len().saturating_sub(1) as f64;
     // One digit for each height keeps a page of 100 queues small.

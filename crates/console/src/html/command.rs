@@ -3,7 +3,7 @@
 
 use std::fmt::{self, Display};
 
-use maud::{Markup, Render, html};
+use maud::{Output, ToHtml, html};
 
 use super::text::is_hidden;
 
@@ -64,9 +64,11 @@ impl Display for ShellCommand {
     }
 }
 
-impl Render for ShellCommand {
-    fn render(&self) -> Markup {
-        html! { div.command { code { (self.to_string()) } button.copy type="button" hidden { "Copy" } } }
+impl ToHtml for ShellCommand {
+    fn append_html_to(&self, output: &mut Output) {
+        output.push(html! {
+            div.command { code { (self.to_string()) } button.copy type="button" hidden { "Copy" } }
+        });
     }
 }
 

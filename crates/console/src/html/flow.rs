@@ -4,7 +4,7 @@
 //! repeated but expanded only once, which also terminates cycles. The markup is nested lists, which screen
 //! readers and keyboards can navigate.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use phalanx_gateway::objects::{Edge, Stored, Value};
 
 use super::text::{Visible, counted};
@@ -14,7 +14,7 @@ use super::widgets::{Tone, state};
 /// Arrows of a picture. It also bounds the depth of the recursion.
 const EDGES_SHOWN: usize = 100;
 
-pub fn render(namespace: &str, edges: &[Edge]) -> Markup {
+pub fn render(namespace: &str, edges: &[Edge]) -> Html {
     let mut left: Vec<&Edge> = edges.iter().collect();
     // The way that a message takes is never what is cut off.
     left.sort_by_key(|edge| edge.is_taken != Some(true));
@@ -36,7 +36,7 @@ fn next_source<'a>(edges: &[&'a Edge]) -> Option<&'a Value> {
     unreached.or(edges.first()).map(|edge| &edge.from)
 }
 
-fn branch(namespace: &str, node: &Value, left: &mut Vec<&Edge>) -> Markup {
+fn branch(namespace: &str, node: &Value, left: &mut Vec<&Edge>) -> Html {
     let own: Vec<&Edge> = left.extract_if(.., |edge| edge.from == *node).collect();
     let kind = match node {
         Value::Object(id) => &id.kind,

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use maud::{DOCTYPE, Markup, html};
+use maud::{DOCTYPE, Html, html};
 
 use super::job_line;
 use super::text::{Visible, thousands, time};
@@ -77,7 +77,7 @@ impl FrameData {
     }
 }
 
-pub fn render(request: &PageRequest, data: &FrameData, page: Page) -> Markup {
+pub fn render(request: &PageRequest, data: &FrameData, page: Page) -> Html {
     let options = &request.console.options;
     let jobs = job_line::recent(request);
     // A page that does not refresh itself still follows its jobs.
@@ -107,7 +107,7 @@ pub fn render(request: &PageRequest, data: &FrameData, page: Page) -> Markup {
     }
 }
 
-pub fn render_without_session(options: &ConsoleOptions, title: &str, content: Markup) -> Markup {
+pub fn render_without_session(options: &ConsoleOptions, title: &str, content: Html) -> Html {
     html! {
         (DOCTYPE)
         html lang="en" {
@@ -117,7 +117,7 @@ pub fn render_without_session(options: &ConsoleOptions, title: &str, content: Ma
     }
 }
 
-fn head(options: &ConsoleOptions, title: &str) -> Markup {
+fn head(options: &ConsoleOptions, title: &str) -> Html {
     let cluster = if options.cluster_name.is_empty() { "Phalanx" } else { &options.cluster_name };
     html! {
         head {
@@ -133,14 +133,14 @@ fn head(options: &ConsoleOptions, title: &str) -> Markup {
     }
 }
 
-fn brand(options: &ConsoleOptions) -> Markup {
+fn brand(options: &ConsoleOptions) -> Html {
     html! {
         b.brand { img src=(address("icon.svg")) alt="" width="20" height="20"; "Phalanx" }
         span.cluster { (Visible(&options.cluster_name)) }
     }
 }
 
-fn top_bar(request: &PageRequest, data: &FrameData, page: &Page) -> Markup {
+fn top_bar(request: &PageRequest, data: &FrameData, page: &Page) -> Html {
     let current = request.namespace();
     html! {
         header.top {
@@ -171,7 +171,7 @@ fn top_bar(request: &PageRequest, data: &FrameData, page: &Page) -> Markup {
     }
 }
 
-fn navigation(request: &PageRequest, data: &FrameData, section: &str) -> Markup {
+fn navigation(request: &PageRequest, data: &FrameData, section: &str) -> Html {
     html! {
         nav.side aria-label="Pages" {
             @for (page, label, key) in data.sections() {
@@ -191,7 +191,7 @@ fn navigation(request: &PageRequest, data: &FrameData, section: &str) -> Markup 
     }
 }
 
-fn key_help(data: &FrameData) -> Markup {
+fn key_help(data: &FrameData) -> Html {
     let keys = [
         ("/", "find a name, URL or ARN"),
         ("j k", "go to the next or the previous row"),

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::text::{Visible, since, thousands};
 use super::widgets::{Tone, state};
@@ -21,7 +21,7 @@ pub fn recent(request: &PageRequest) -> Vec<JobStatus> {
     jobs
 }
 
-pub fn render(request: &PageRequest, job: &JobStatus) -> Markup {
+pub fn render(request: &PageRequest, job: &JobStatus) -> Html {
     let queue = Link::to("queue").with("ns", &job.namespace).with("name", &job.queue);
     let progress = job.progress.clone().unwrap_or_default();
     let is_running = job.state == JobState::Running;

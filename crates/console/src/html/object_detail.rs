@@ -1,6 +1,6 @@
 //! The sections of an object's page, which the queue and preview pages also use.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use phalanx_gateway::objects::{Action, Detail, Field, Inputs, Object, ObjectId, Outcome, Role, Value};
 use phalanx_gateway::test_message::BODY;
 
@@ -12,7 +12,7 @@ use crate::objects::{DELETE, Ownership, action_link, kind_title};
 use crate::web::request::PageRequest;
 
 /// `fields`, and then the facts and other names of the object. Empty if there are none.
-pub fn facts(title: &str, aside: Markup, detail: &Detail, fields: &[&Field]) -> Markup {
+pub fn facts(title: &str, aside: Html, detail: &Detail, fields: &[&Field]) -> Html {
     let object = &detail.object;
     // A fact may be the whole of what the row has only a part of.
     let fields = fields.iter().copied().filter(|field| Field::find(&detail.facts, &field.key).is_none());
@@ -34,7 +34,7 @@ pub fn facts(title: &str, aside: Markup, detail: &Detail, fields: &[&Field]) -> 
 }
 
 /// The row of an object on one line, without what it lacks.
-pub fn inline_fields(object: &Object) -> Markup {
+pub fn inline_fields(object: &Object) -> Html {
     let says_something = |field: &&Field| match &field.value {
         Value::Empty | Value::Flag(false) | Value::Trend(_) => false,
         Value::Object(id) => Some(id) != object.parent.as_ref(),
@@ -47,7 +47,7 @@ pub fn inline_fields(object: &Object) -> Markup {
     }
 }
 
-pub fn picture(detail: &Detail) -> Markup {
+pub fn picture(detail: &Detail) -> Html {
     html! {
         @if !detail.edges.is_empty() {
             (card("Where messages go", html! {}, flow::render(&detail.object.id.namespace, &detail.edges)))
@@ -55,7 +55,7 @@ pub fn picture(detail: &Detail) -> Markup {
     }
 }
 
-pub fn tables(request: &PageRequest, detail: &Detail) -> Markup {
+pub fn tables(request: &PageRequest, detail: &Detail) -> Html {
     html! {
         @for table in &detail.tables {
             (card(&table.title, html! {}, object_table::rows(request, table, Some(&request.here()))))
@@ -63,7 +63,7 @@ pub fn tables(request: &PageRequest, detail: &Detail) -> Markup {
     }
 }
 
-pub fn change_button(id: &ObjectId, action: &Action) -> Markup {
+pub fn change_button(id: &ObjectId, action: &Action) -> Html {
     let style = if action.name == DELETE { "danger" } else { "" };
     button(&format!("{} …", action.title), &action_link(id, &action.name), style, None)
 }
@@ -78,7 +78,7 @@ pub fn typed_inputs(request: &PageRequest, action: &Action) -> Inputs {
     values.filter(|(_, value)| !value.is_empty()).collect()
 }
 
-pub fn input_fields(action: &Action, typed: &Inputs, has_focus: bool) -> Markup {
+pub fn input_fields(action: &Action, typed: &Inputs, has_focus: bool) -> Html {
     html! {
         @for (index, input) in action.inputs.iter().enumerate() {
             @let list = (!input.choices.is_empty()).then(|| format!("{}-{}", action.name, input.key));
@@ -103,7 +103,7 @@ pub fn input_fields(action: &Action, typed: &Inputs, has_focus: bool) -> Markup 
     }
 }
 
-pub fn outcome(request: &PageRequest, outcome: &Outcome) -> Markup {
+pub fn outcome(request: &PageRequest, outcome: &Outcome) -> Html {
     html! {
         p.summary { (Visible(&outcome.summary)) }
         @if !outcome.edges.is_empty() { (flow::render(request.namespace(), &outcome.edges)) }
@@ -114,7 +114,7 @@ pub fn outcome(request: &PageRequest, outcome: &Outcome) -> Markup {
 }
 
 /// Tells who looks at a native queue or topic what it is to a gateway.
-pub fn ownership(request: &PageRequest, ownership: &Ownership) -> Markup {
+pub fn ownership(request: &PageRequest, ownership: &Ownership) -> Html {
     html! {
         @match ownership {
             Ownership::Native => {}

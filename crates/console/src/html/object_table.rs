@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use phalanx_gateway::objects::{Field, Object, Table, Value};
 
 use super::text::{Visible, listed, thousands};
@@ -18,13 +18,13 @@ const BAR_KEYS: [&str; 2] = ["lag", "held"];
 const GAPS_SHOWN: usize = 3;
 
 /// Renders the rows below an object, given the number of columns.
-type ChildRows<'a> = &'a dyn Fn(&Object, usize) -> Markup;
+type ChildRows<'a> = &'a dyn Fn(&Object, usize) -> Html;
 
 /// What a page adds to the row of each object.
 #[derive(Clone, Copy, Default)]
 pub struct RowExtras<'a> {
     /// The content of a last cell.
-    pub buttons: Option<&'a dyn Fn(&Object) -> Markup>,
+    pub buttons: Option<&'a dyn Fn(&Object) -> Html>,
     pub children: Option<ChildRows<'a>>,
 }
 
@@ -35,7 +35,7 @@ struct Column<'a> {
 }
 
 /// A card for each kind that has objects.
-pub fn cards(request: &PageRequest, listings: &[Listing], extras: RowExtras<'_>) -> Markup {
+pub fn cards(request: &PageRequest, listings: &[Listing], extras: RowExtras<'_>) -> Html {
     html! {
         @for listing in listings.iter().filter(|listing| !listing.page.objects.is_empty()) {
             @let count = thousands(listing.page.objects.len() as u64);
@@ -49,7 +49,7 @@ pub fn cards(request: &PageRequest, listings: &[Listing], extras: RowExtras<'_>)
     }
 }
 
-pub fn objects(request: &PageRequest, listing: &Listing, extras: RowExtras<'_>) -> Markup {
+pub fn objects(request: &PageRequest, listing: &Listing, extras: RowExtras<'_>) -> Html {
     let objects = &listing.page.objects;
     let columns = columns(&mut objects.iter().flat_map(|object| &object.fields));
     let has_namespaces = objects.iter().any(|object| object.id.namespace != request.namespace());
@@ -81,7 +81,7 @@ pub fn objects(request: &PageRequest, listing: &Listing, extras: RowExtras<'_>) 
 
 /// Renders a table. With `ordered_at`, the headings of numeric columns link to that page, sorted by the
 /// column.
-pub fn rows(request: &PageRequest, source: &Table, ordered_at: Option<&Link>) -> Markup {
+pub fn rows(request: &PageRequest, source: &Table, ordered_at: Option<&Link>) -> Html {
     let order = request.params.text("order");
     let mut rows: Vec<&Vec<Field>> = source.rows.iter().collect();
     rows.sort_by(|one, other| largest_first(one, other, order));
@@ -111,7 +111,7 @@ pub fn gap_texts(listings: &[Listing]) -> Vec<String> {
     systems.into_iter().map(|(gap, systems)| format!("{gap} ({})", listed(systems))).collect()
 }
 
-pub fn gap_banner(gaps: &[String]) -> Markup {
+pub fn gap_banner(gaps: &[String]) -> Html {
     let (shown, others) = gaps.split_at(gaps.len().min(GAPS_SHOWN));
     let text = html! {
         "Something may be missing here: " (Visible(&shown.join("; ")))
@@ -121,7 +121,7 @@ pub fn gap_banner(gaps: &[String]) -> Markup {
     html! { @if !gaps.is_empty() { (banner(Tone::Warning, text, html! {})) } }
 }
 
-pub fn gaps(listings: &[Listing]) -> Markup {
+pub fn gaps(listings: &[Listing]) -> Html {
     gap_banner(&gap_texts(listings))
 }
 
@@ -142,7 +142,7 @@ fn columns<'a>(fields: &mut dyn Iterator<Item = &'a Field>) -> Vec<Column<'a>> {
     columns
 }
 
-fn headings(columns: &[Column<'_>], ordered_at: Option<&Link>, order: &str) -> Markup {
+fn headings(columns: &[Column<'_>], ordered_at: Option<&Link>, order: &str) -> Html {
     html! {
         @for Column { field, largest } in columns {
             @let is_current = field.key == order;
@@ -156,7 +156,7 @@ fn headings(columns: &[Column<'_>], ordered_at: Option<&Link>, order: &str) -> M
     }
 }
 
-fn cells(namespace: &str, columns: &[Column<'_>], row: &[Field], row_count: usize) -> Markup {
+fn cells(namespace: &str, columns: &[Column<'_>], row: &[Field], row_count: usize) -> Html {
     html! {
         @for Column { field, largest } in columns {
             @let value = Field::find(row, &field.key).unwrap_or(&Value::Empty);

@@ -1,6 +1,6 @@
 //! The table of queues, with one row of statistics for each.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use phalanx_client::{QueueCondition, QueueOrder, QueueStats, QueueStatsPage};
 
 use super::chart::sparkline;
@@ -29,8 +29,8 @@ pub fn render(
     request: &PageRequest,
     queues: &[QueueStats],
     is_list: bool,
-    heading: impl Fn(&Choice<QueueOrder>) -> Markup,
-) -> Markup {
+    heading: impl Fn(&Choice<QueueOrder>) -> Html,
+) -> Html {
     let head = html! {
         @for (index, column) in ORDERS.iter().enumerate() {
             (heading(column)) @if index == 2 { th { "Last hour" } }
@@ -64,7 +64,7 @@ pub fn render(
     table("Queues", "queues n3", head, rows)
 }
 
-pub fn condition(queue: &QueueStats) -> Markup {
+pub fn condition(queue: &QueueStats) -> Html {
     let word = match queue.condition {
         QueueCondition::Well => "well",
         QueueCondition::DeadLetters => "dead letters",
@@ -88,7 +88,7 @@ pub fn tone(condition: QueueCondition) -> Tone {
 }
 
 /// Says why a page has no rows.
-pub fn nothing(request: &PageRequest, page: &QueueStatsPage) -> Markup {
+pub fn nothing(request: &PageRequest, page: &QueueStatsPage) -> Html {
     if !page.missing_shards.is_empty() {
         empty("The queues are unknown until their shards answer.", None)
     } else if page.totals.queues == 0 {
@@ -100,7 +100,7 @@ pub fn nothing(request: &PageRequest, page: &QueueStatsPage) -> Markup {
 }
 
 /// Says so if the numbers are not those of all queues.
-pub fn gaps(page: &QueueStatsPage) -> Markup {
+pub fn gaps(page: &QueueStatsPage) -> Html {
     html! {
         div #gaps data-live {
             @if !page.missing_shards.is_empty() {

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use maud::{Markup, Render, html};
+use maud::{Html, Output, ToHtml, html};
 pub use phalanx_client::unix_ms;
 pub use phalanx_formats::escape::{escape, is_hidden};
 pub use phalanx_formats::format::{listed, messages, millis, thousands};
@@ -16,10 +16,15 @@ pub const UNKNOWN: &str = "unknown";
 /// name, or make it look like another.
 pub struct Visible<'a>(pub &'a str);
 
-impl Render for Visible<'_> {
-    fn render_to(&self, buffer: &mut String) {
-        escape(self.0.as_bytes(), false).render_to(buffer);
+impl ToHtml for Visible<'_> {
+    fn append_html_to(&self, output: &mut Output) {
+        output.push(escape(self.0.as_bytes(), false));
     }
+}
+
+/// Whether a template has produced nothing.
+pub fn is_blank(html: &Html) -> bool {
+    html.clone().into_string().is_empty()
 }
 
 /// The beginning of what a user wrote, on one line.
@@ -96,13 +101,13 @@ pub fn rfc3339(time: SystemTime) -> String {
 }
 
 /// A time in UTC, which the script of the page turns into the reader's.
-pub fn time(at: SystemTime) -> Markup {
+pub fn time(at: SystemTime) -> Html {
     let text = rfc3339(at);
     html! { time datetime=(text) { (text[..19].replace('T', " ")) " UTC" } }
 }
 
 /// A time in UTC without seconds, which the page's script converts to the reader's time zone.
-pub fn minute(at: SystemTime) -> Markup {
+pub fn minute(at: SystemTime) -> Html {
     let text = rfc3339(at);
     html! { time.minute datetime=(text) { (text[..16].replace('T', " ")) " UTC" } }
 }

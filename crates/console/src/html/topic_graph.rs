@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::text::{Visible, excerpt, thousands};
 use super::widgets::Tone;
@@ -48,7 +48,7 @@ pub struct TopicEdge {
     pub waiting: u64,
     pub tone: Tone,
     /// What is wrong, or `well`.
-    pub state: Markup,
+    pub state: Html,
 }
 
 /// Topics by name, each with what it feeds. The catalog refuses cycles.
@@ -57,7 +57,7 @@ pub type TopicGraph = BTreeMap<String, Vec<TopicEdge>>;
 /// Column and row of each box.
 type Layout<'a> = BTreeMap<&'a str, (usize, usize)>;
 
-pub fn render(request: &PageRequest, graph: &TopicGraph) -> Markup {
+pub fn render(request: &PageRequest, graph: &TopicGraph) -> Html {
     let places = layout(graph);
     let corner = |name: &str| (places[name].0 * COLUMN_WIDTH + 1, places[name].1 * ROW_HEIGHT + 1);
     let width = places.values().map(|place| place.0).max().unwrap_or(0) * COLUMN_WIDTH + BOX_WIDTH + 2;
@@ -85,7 +85,7 @@ pub fn render(request: &PageRequest, graph: &TopicGraph) -> Markup {
     }
 }
 
-fn arrow(from: (usize, usize), to: (usize, usize), edge: &TopicEdge, shares_target: bool) -> Markup {
+fn arrow(from: (usize, usize), to: (usize, usize), edge: &TopicEdge, shares_target: bool) -> Html {
     let x1 = from.0 + BOX_WIDTH;
     let y1 = from.1 + BOX_HEIGHT / 2;
     let x2 = to.0;

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use phalanx_gateway::objects::{Field, Object, ObjectId, Severity, Value};
 
 use super::chart::sparkline_with_gaps;
@@ -14,7 +14,7 @@ use crate::objects::{object_link, stored_link};
 const CELL_CHARS_MAX: usize = 200;
 
 /// A value in a row. `namespace` is that of its object.
-pub fn cell(namespace: &str, value: &Value) -> Markup {
+pub fn cell(namespace: &str, value: &Value) -> Html {
     html! {
         @match value {
             Value::Rate(per_second) if per_second.is_finite() => (rate(*per_second)),
@@ -37,7 +37,7 @@ pub fn cell(namespace: &str, value: &Value) -> Markup {
 }
 
 /// A value with all its text.
-pub fn whole(namespace: &str, value: &Value) -> Markup {
+pub fn whole(namespace: &str, value: &Value) -> Html {
     html! {
         @match value {
             Value::Text(text) if text.contains('\n') => pre tabindex="0" { (escape(text.as_bytes(), true)) },
@@ -49,7 +49,7 @@ pub fn whole(namespace: &str, value: &Value) -> Markup {
 }
 
 /// The name of an object, which leads to its page.
-pub fn object_name(id: &ObjectId) -> Markup {
+pub fn object_name(id: &ObjectId) -> Html {
     html! { a.name href=(object_link(id)) { (Visible(shown_name(id))) } }
 }
 
@@ -80,7 +80,7 @@ pub fn has_no_lag(object: &Object) -> bool {
     object.field("lag") == Some(&Value::Count(0))
 }
 
-pub fn harm_state(object: &Object, harm: Severity) -> Markup {
+pub fn harm_state(object: &Object, harm: Severity) -> Html {
     let word = match harm {
         _ if object.trouble.as_ref().is_some_and(|trouble| trouble.is_of_setting) => "unmet setting",
         Severity::Idle if has_no_lag(object) => "missed records",

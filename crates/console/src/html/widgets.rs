@@ -1,6 +1,6 @@
 //! Small components that many pages share.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::command::ShellCommand;
 use super::text::Visible;
@@ -28,17 +28,17 @@ impl Tone {
 }
 
 /// A word with the shape and the colour of its tone.
-pub fn state(tone: Tone, word: &str) -> Markup {
+pub fn state(tone: Tone, word: &str) -> Html {
     html! { b class=(tone.class()) { (word) } }
 }
 
 /// A sentence that needs attention, with the button that helps.
-pub fn banner(tone: Tone, text: Markup, button: Markup) -> Markup {
+pub fn banner(tone: Tone, text: Html, button: Html) -> Html {
     html! { div class={ "banner " (tone.class()) } { p { (text) } (button) } }
 }
 
 /// A link that looks like a button. Without the permission it is greyed out, and says which one is missing.
-pub fn button(label: &str, link: &Link, style: &str, missing: MissingRight) -> Markup {
+pub fn button(label: &str, link: &Link, style: &str, missing: MissingRight) -> Html {
     html! {
         @if let Some(right) = missing { (refused_button(label, right)) } @else {
             a class={ "button " (style) } href=(link) { (label) }
@@ -46,27 +46,27 @@ pub fn button(label: &str, link: &Link, style: &str, missing: MissingRight) -> M
     }
 }
 
-pub fn refused_button(label: &str, right: &str) -> Markup {
+pub fn refused_button(label: &str, right: &str) -> Html {
     html! { button type="button" disabled { (label) " " small { "needs " (right) } } }
 }
 
 /// The name of a queue or subscription, which leads to its page.
-pub fn queue_link(request: &PageRequest, name: &str) -> Markup {
+pub fn queue_link(request: &PageRequest, name: &str) -> Html {
     html! { a.name href=(request.link_to("queue", name)) { (Visible(name)) } }
 }
 
-pub fn name(text: &str) -> Markup {
+pub fn name(text: &str) -> Html {
     html! { span.name { (Visible(text)) } }
 }
 
 /// A box with a heading. `aside` stands at the end of the heading's line.
-pub fn card(title: &str, aside: Markup, content: Markup) -> Markup {
+pub fn card(title: &str, aside: Html, content: Html) -> Html {
     html! { section.card { header { h2 { (Visible(title)) } (aside) } (content) } }
 }
 
 /// A table that scrolls sideways where the screen is too narrow. `classes` are those of the style sheet that
 /// say how each column is aligned, and which ones a telephone leaves out.
-pub fn table(caption: &str, classes: &str, head: Markup, rows: Markup) -> Markup {
+pub fn table(caption: &str, classes: &str, head: Html, rows: Html) -> Html {
     html! {
         div.scroll {
             table class=(classes) { caption { (Visible(caption)) } thead { tr { (head) } } tbody { (rows) } }
@@ -74,12 +74,12 @@ pub fn table(caption: &str, classes: &str, head: Markup, rows: Markup) -> Markup
     }
 }
 
-pub fn columns(labels: &[&str]) -> Markup {
+pub fn columns(labels: &[&str]) -> Html {
     html! { @for label in labels { th { (label) } } }
 }
 
 /// Large numbers in a row: label, value and unit.
-pub fn figures(figures: &[(&str, Markup, &str)]) -> Markup {
+pub fn figures(figures: &[(&str, Html, &str)]) -> Html {
     html! {
         dl #figures.card.figures data-live {
             @for (label, value, unit) in figures {
@@ -90,12 +90,12 @@ pub fn figures(figures: &[(&str, Markup, &str)]) -> Markup {
 }
 
 /// Says what would be here, and the command that brings it about.
-pub fn empty(text: &str, command: Option<ShellCommand>) -> Markup {
+pub fn empty(text: &str, command: Option<ShellCommand>) -> Html {
     html! { div.empty { p { (text) } @if let Some(command) = command { (command) } } }
 }
 
 /// Links to the variants of a page: label, address, and whether it is the one that is shown.
-pub fn tabs(label: &str, tabs: impl IntoIterator<Item = (String, Link, bool)>) -> Markup {
+pub fn tabs(label: &str, tabs: impl IntoIterator<Item = (String, Link, bool)>) -> Html {
     html! {
         nav.tabs aria-label=(label) {
             @for (label, link, is_current) in tabs {
@@ -107,12 +107,12 @@ pub fn tabs(label: &str, tabs: impl IntoIterator<Item = (String, Link, bool)>) -
 
 /// The parameters of `link` as fields, for a form with the method `GET`: browsers drop the query of its
 /// action.
-pub fn hidden_fields(link: &Link) -> Markup {
+pub fn hidden_fields(link: &Link) -> Html {
     html! { @for (name, value) in link.query() { input type="hidden" name=(name) value=(value); } }
 }
 
 /// A form that narrows the list at `link` to the names that contain a string.
-pub fn search_form(link: &Link, text: &str) -> Markup {
+pub fn search_form(link: &Link, text: &str) -> Html {
     html! {
         form.row action=(link.page()) {
             (hidden_fields(&link.clone().without(&["q"])))
@@ -124,20 +124,20 @@ pub fn search_form(link: &Link, text: &str) -> Markup {
 }
 
 /// Leads to the same list with what Phalanx keeps for itself, or without.
-pub fn internal_switch(request: &PageRequest) -> Markup {
+pub fn internal_switch(request: &PageRequest) -> Html {
     let (label, value) =
         if request.shows_internal() { ("Hide internal", "") } else { ("Show internal", "1") };
     html! { a href=(request.here().without(&["offset"]).with("internal", value)) { (label) } }
 }
 
-pub fn options<T>(choices: &[Choice<T>], chosen: &str) -> Markup {
+pub fn options<T>(choices: &[Choice<T>], chosen: &str) -> Html {
     html! {
         @for (value, label, _) in choices { option value=(value) selected[*value == chosen] { (label) } }
     }
 }
 
 /// The foot of a list that has pages.
-pub fn pager(text: Markup, previous: Option<Link>, next: Option<Link>) -> Markup {
+pub fn pager(text: Html, previous: Option<Link>, next: Option<Link>) -> Html {
     html! {
         footer {
             p.quiet { (text) }

@@ -1,6 +1,6 @@
 //! Users, roles and quotas, and a checker that shows whether a user may do something and which rule decides.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use phalanx_client::{
     Access, AccessAction, AccessCheck, AccessNames, AccessQuestion, AccessRule, AccessWarning, Quota,
 };
@@ -96,7 +96,7 @@ pub fn rule_names(rule: &AccessRule) -> String {
     }
 }
 
-pub fn describe_rule(rule: &AccessRule) -> Markup {
+pub fn describe_rule(rule: &AccessRule) -> Html {
     let actions: Vec<&str> = rule.actions.iter().map(|action| action_name(*action)).collect();
     html! {
         b { @if rule.deny { "deny" } @else { "allow" } } " " (actions.join(", "))
@@ -112,12 +112,12 @@ pub fn describe_rule(rule: &AccessRule) -> Markup {
 }
 
 /// Why this rule of `entry` does not have the effect that it reads as, if it does not.
-pub fn rule_warnings(warnings: &[AccessWarning], entry: &str, rule: &AccessRule) -> Markup {
+pub fn rule_warnings(warnings: &[AccessWarning], entry: &str, rule: &AccessRule) -> Html {
     let own = warnings.iter().filter(|warning| warning.entry == entry && warning.rule == *rule);
     html! { @for warning in own { br; b { "Warning: " } (Visible(&warning.text)) "." } }
 }
 
-fn question_form(request: &PageRequest, me: &str) -> Markup {
+fn question_form(request: &PageRequest, me: &str) -> Html {
     let params = &request.params;
     html! {
         form.row.search action="access" {
@@ -133,7 +133,7 @@ fn question_form(request: &PageRequest, me: &str) -> Markup {
     }
 }
 
-async fn answer(request: &PageRequest, me: Option<&AccessCheck>) -> PageResult<Markup> {
+async fn answer(request: &PageRequest, me: Option<&AccessCheck>) -> PageResult<Html> {
     let queue = request.params.typed("name");
     let (word, verb, action) = *request.params.choice("to", &QUESTIONS)?;
     let subject = subject_name(request.params.text("who"));
@@ -177,7 +177,7 @@ async fn answer(request: &PageRequest, me: Option<&AccessCheck>) -> PageResult<M
     })
 }
 
-fn entry_card(request: &PageRequest, entries: &[Access], warnings: &[AccessWarning]) -> PageResult<Markup> {
+fn entry_card(request: &PageRequest, entries: &[Access], warnings: &[AccessWarning]) -> PageResult<Html> {
     let offset = request.params.number("offset")?.unwrap_or(0);
     let shown = entries.iter().skip(usize::try_from(offset).unwrap_or(usize::MAX)).take(ENTRIES_PER_PAGE);
     let (previous, next) =
@@ -200,7 +200,7 @@ fn entry_card(request: &PageRequest, entries: &[Access], warnings: &[AccessWarni
     Ok(card("Users, roles and quotas", html! {}, content))
 }
 
-fn row(request: &PageRequest, entry: &Access, warnings: &[AccessWarning]) -> Markup {
+fn row(request: &PageRequest, entry: &Access, warnings: &[AccessWarning]) -> Html {
     let mut quota = entry.quota;
     let limits = QUOTAS.map(|(_, label, field)| (label, *field(&mut quota)));
     let remove = request.link_to("remove-rule", &entry.name).with("version", entry.version);

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use phalanx_client::{AuditEntry, AuditPage, AuditQuery};
 
 use super::access::subject_name;
@@ -52,7 +52,7 @@ pub async fn show_jobs(request: &PageRequest) -> PageResult {
     Ok(Page::new("activity", "Jobs", html! { h1 { "Jobs" } (job_card(request)) }).live().into())
 }
 
-fn job_card(request: &PageRequest) -> Markup {
+fn job_card(request: &PageRequest) -> Html {
     let jobs = request.console.jobs.of(request);
     let rows = html! {
         @for job in jobs.iter().take(JOBS_SHOWN) {
@@ -72,7 +72,7 @@ fn job_card(request: &PageRequest) -> Markup {
     }
 }
 
-fn entries(request: &PageRequest, page: &AuditPage) -> Markup {
+fn entries(request: &PageRequest, page: &AuditPage) -> Html {
     let rows = html! { @for entry in &page.entries { (row(request, entry)) } };
     let older = page
         .entries
@@ -94,7 +94,7 @@ fn entries(request: &PageRequest, page: &AuditPage) -> Markup {
     }
 }
 
-fn row(request: &PageRequest, entry: &AuditEntry) -> Markup {
+fn row(request: &PageRequest, entry: &AuditEntry) -> Html {
     let is_here = entry.namespace == request.namespace();
     let is_allowed = ["ok", "allowed"].contains(&&*entry.outcome);
     html! {

@@ -2,7 +2,7 @@
 
 use futures::future::BoxFuture;
 use http::StatusCode;
-use maud::{Markup, html};
+use maud::{Html, html};
 use phalanx_client::{Books, ResourceKind};
 use phalanx_operator::books::{
     DiscardSurvey, ObjectBooks, discard_reasons, is_alarming, last_discard, shown_name,
@@ -70,7 +70,7 @@ pub async fn or_deleted(request: &PageRequest, page: BoxFuture<'_, PageResult>) 
 }
 
 /// The line of the overview. There is none without discards.
-pub fn line(request: &PageRequest, discards: &DiscardSurvey) -> Markup {
+pub fn line(request: &PageRequest, discards: &DiscardSurvey) -> Html {
     let more = discards.rows.len().saturating_sub(NAMED_MAX) as u64 + discards.omitted;
     let text = html! {
         "Discarded so far: "
@@ -93,7 +93,7 @@ pub fn line(request: &PageRequest, discards: &DiscardSurvey) -> Markup {
 }
 
 /// The warning on the page of an object. `None`: it has discarded nothing just now.
-pub fn warning(read: &PageResult<ObjectBooks>) -> Option<Markup> {
+pub fn warning(read: &PageResult<ObjectBooks>) -> Option<Html> {
     let books = read.as_ref().ok()?.current.as_ref().filter(|books| books.ends.iter().any(is_alarming))?;
     let text =
         html! { "Messages were discarded in the last 10 minutes. So far: " (discard_reasons(books)) "." };
@@ -113,7 +113,7 @@ fn page_of_one(request: &PageRequest, books: ObjectBooks) -> Page {
     Page::new("", title, content)
 }
 
-fn list(request: &PageRequest, discards: &DiscardSurvey) -> Markup {
+fn list(request: &PageRequest, discards: &DiscardSurvey) -> Html {
     let rows = html! {
         @for (namespace, books) in discards.rows.iter().take(ROWS_SHOWN) {
             @let per_second = discards_per_second(books);
@@ -147,7 +147,7 @@ fn discards_per_second(books: &Books) -> f64 {
     books.ends.iter().filter(|end| end.reason.is_discard()).map(|end| end.per_second).sum()
 }
 
-fn owner(request: &PageRequest, namespace: &str, books: &Books) -> Markup {
+fn owner(request: &PageRequest, namespace: &str, books: &Books) -> Html {
     let shown = shown_name(&books.name);
     let page = if books.deleted_at.is_some() || shown != books.name {
         "books"

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use phalanx_client::{AccessAction, NodeResources, NodeStatus, Placement};
 use phalanx_operator::cluster::{ClusterView, GroupView};
 
@@ -63,7 +63,7 @@ pub async fn show(request: &PageRequest) -> PageResult {
     Ok(Page::new("cluster", "Cluster", content).live().into())
 }
 
-async fn standbys(request: &PageRequest) -> Markup {
+async fn standbys(request: &PageRequest) -> Html {
     let nodes = match tokio::time::timeout(STANDBYS_DEADLINE, request.admin.standbys()).await {
         Ok(Ok(standbys)) => standbys.nodes,
         Ok(Err(error)) if error.is_unsupported() => Vec::new(),
@@ -85,7 +85,7 @@ async fn standbys(request: &PageRequest) -> Markup {
     html! { @if !nodes.is_empty() { (card("Standby region", html! {}, list)) } }
 }
 
-pub fn node_state(cluster: &ClusterView, node: &NodeStatus) -> Markup {
+pub fn node_state(cluster: &ClusterView, node: &NodeStatus) -> Html {
     let report = cluster.reports.get(&node.node);
     let is_ready = !report.iter().flat_map(|report| &report.conditions).any(|one| one.kind.ends_readiness());
     match &*node.state {
@@ -111,7 +111,7 @@ pub fn node_buttons(
     cluster: &ClusterView,
     node: &NodeStatus,
     missing: MissingRight,
-) -> Markup {
+) -> Html {
     let changes: &[(&str, &str, &str)] = match &*node.state {
         _ if cluster.lost_nodes().contains(&node.node) => {
             &[("replace", "Its disk is lost …", "danger"), ("remove", "Remove …", "danger")]
@@ -124,7 +124,7 @@ pub fn node_buttons(
     html! { @for (word, label, style) in changes { (button(label, &link(word), style, missing)) " " } }
 }
 
-fn nodes(request: &PageRequest, cluster: &ClusterView, missing: MissingRight) -> Markup {
+fn nodes(request: &PageRequest, cluster: &ClusterView, missing: MissingRight) -> Html {
     let groups = cluster.groups();
     let rows = html! {
         @for node in &cluster.status.nodes {
@@ -153,7 +153,7 @@ fn nodes(request: &PageRequest, cluster: &ClusterView, missing: MissingRight) ->
     table("Nodes", "n4", head, rows)
 }
 
-fn shard_map(request: &PageRequest, cluster: &ClusterView, missing: MissingRight) -> Markup {
+fn shard_map(request: &PageRequest, cluster: &ClusterView, missing: MissingRight) -> Html {
     let groups = cluster.groups();
     let lost = cluster.lost_nodes();
     let head = html! {
@@ -193,7 +193,7 @@ fn shard_map(request: &PageRequest, cluster: &ClusterView, missing: MissingRight
     )
 }
 
-fn role(placement: &Placement, view: Option<&GroupView>, node: u64, is_lost: bool) -> Markup {
+fn role(placement: &Placement, view: Option<&GroupView>, node: u64, is_lost: bool) -> Html {
     let has_replica = [&placement.nodes, &placement.learner_nodes, &placement.leaving_nodes]
         .iter()
         .any(|nodes| nodes.contains(&node));

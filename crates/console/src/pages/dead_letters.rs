@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
 use futures::future::join_all;
-use maud::{Markup, html};
+use maud::{Html, html};
 use phalanx_client::{
     AccessAction, Peek, QueueFilter, QueueOrder, QueueStats, QueueStatsPage, QueueStatsQuery,
 };
@@ -135,7 +135,7 @@ async fn fullest_first(
     Ok(names)
 }
 
-async fn queue_card(request: &PageRequest, name: &str) -> Markup {
+async fn queue_card(request: &PageRequest, name: &str) -> Html {
     let (queue, permissions) = tokio::join!(part(inspect(request, name)), Permissions::read(request, name));
     let queue = match queue {
         Ok(queue) => queue,
@@ -211,7 +211,7 @@ async fn count(request: &PageRequest, queue: &InspectedQueue) -> PageResult<Dead
     Ok(DeadLetterCount { groups, counted, is_complete })
 }
 
-fn groups(request: &PageRequest, queue: &str, count: &DeadLetterCount, permissions: &Permissions) -> Markup {
+fn groups(request: &PageRequest, queue: &str, count: &DeadLetterCount, permissions: &Permissions) -> Html {
     let rows = html! {
         @for group in count.groups.iter().take(GROUPS_SHOWN) {
             @let found = request.link_to("messages", queue).with("filter", filter(group.origin.as_ref()));
@@ -279,7 +279,7 @@ fn filter(origin: Option<&DeadLetter>) -> String {
     )
 }
 
-fn parked_card(request: &PageRequest, parked: &QueueStatsPage) -> Markup {
+fn parked_card(request: &PageRequest, parked: &QueueStatsPage) -> Html {
     let rows = html! {
         @for queue in &parked.queues {
             @let list = request.link_to("messages", &queue.name).with("state", "parked");

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use phalanx_client::{ConditionKind, QueueCondition, QueueStats};
 use phalanx_gateway::objects::{Object, Severity};
 use phalanx_operator::cluster::{ClusterTrouble, ClusterView, group_names};
@@ -24,14 +24,14 @@ const FORECAST_MAX: Duration = Duration::from_secs(7 * 24 * 60 * 60);
 pub struct Finding {
     pub tone: Tone,
     /// One sentence, without numbers that change each second: screen readers announce each change of it.
-    pub headline: Markup,
+    pub headline: Html,
     /// Further sentences.
-    pub details: Markup,
+    pub details: Html,
     pub help: (&'static str, Link),
 }
 
 impl Finding {
-    pub fn banner(&self, is_first: bool) -> Markup {
+    pub fn banner(&self, is_first: bool) -> Html {
         let help = button(self.help.0, &self.help.1, if is_first { "primary" } else { "" }, None);
         banner(self.tone, html! { (self.headline) " " (self.details) }, help)
     }
@@ -76,7 +76,7 @@ fn of_trouble(request: &PageRequest, cluster: &ClusterView, trouble: &ClusterTro
     Finding { tone, headline, details, help }
 }
 
-pub fn silence(cluster: &ClusterView, node: u64) -> Markup {
+pub fn silence(cluster: &ClusterView, node: u64) -> Html {
     html! {
         "Node " (node)
         @if let Some(since) = cluster.silent_since(node) { " has not answered since " (minute(since)) "." }
@@ -85,7 +85,7 @@ pub fn silence(cluster: &ClusterView, node: u64) -> Markup {
 }
 
 /// How many more nodes may fail.
-pub fn margin(cluster: &ClusterView) -> Markup {
+pub fn margin(cluster: &ClusterView) -> Html {
     let margins = cluster.margins();
     let least = margins.iter().map(|(_, margin)| *margin).min().unwrap_or(0);
     let at_risk = margins.iter().filter(|(_, margin)| *margin == 0).count();
@@ -212,7 +212,7 @@ pub fn of_queue(request: &PageRequest, queue: &QueueStats) -> Option<Finding> {
     Some(Finding { tone: tone(queue.condition), headline, details, help })
 }
 
-fn backlog(queue: &QueueStats) -> Markup {
+fn backlog(queue: &QueueStats) -> Html {
     html! {
         (messages_wait(queue.waiting))
         @if let Some(age) = queue.oldest_age { ", the oldest for " (span(age)) }

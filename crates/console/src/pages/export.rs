@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use phalanx_client::Peek;
 use phalanx_operator::messages::export::{ExportFormat, ExportRow};
 use tokio::sync::Semaphore;
@@ -36,7 +36,7 @@ struct ExportFile {
 }
 
 /// The export buttons, for a form whose fields select the messages.
-pub fn buttons() -> Markup {
+pub fn buttons() -> Html {
     html! {
         @for (word, label, _) in FORMATS {
             button formaction="export-messages" name="format" value=(word) { "Export as " (label) }

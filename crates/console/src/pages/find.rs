@@ -1,7 +1,7 @@
 //! The search field. It redirects to the object with that exact name, URL or ARN, or else lists partial
 //! matches. If there are none, it searches messages.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use phalanx_client::{QueueStatsPage, ResourceKind, Topic};
 use phalanx_gateway::objects::{Object, Query, Section, Stored};
 
@@ -120,7 +120,7 @@ fn last_segment(text: &str) -> Option<&str> {
     address.rsplit(['/', ':']).find(|segment| !segment.is_empty())
 }
 
-fn native_results(request: &PageRequest, text: &str, queues: &QueueStatsPage, topics: &[Topic]) -> Markup {
+fn native_results(request: &PageRequest, text: &str, queues: &QueueStatsPage, topics: &[Topic]) -> Html {
     let all =
         |page, count, noun| html! { a href=(request.link(page).with("q", text)) { (counted(count, noun)) } };
     let topic_rows = html! {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use phalanx_gateway::objects::Stored;
 use phalanx_operator::messages::{GlobalSearch, SearchGap, SearchHit};
 
@@ -24,7 +24,7 @@ pub fn link(request: &PageRequest, text: &str) -> Link {
     request.link("find").with("q", text).with("messages", 1)
 }
 
-pub async fn section(request: &PageRequest, text: &str) -> Markup {
+pub async fn section(request: &PageRequest, text: &str) -> Html {
     let search = GlobalSearch {
         text: text.to_owned(),
         namespace: None,
@@ -61,7 +61,7 @@ pub async fn section(request: &PageRequest, text: &str) -> Markup {
     }
 }
 
-fn hits(request: &PageRequest, all: &[SearchHit], text: &str) -> Markup {
+fn hits(request: &PageRequest, all: &[SearchHit], text: &str) -> Html {
     let rows = html! {
         @for hit in all.iter().take(HITS_SHOWN) {
             @let open = from_position(&hit.namespace, &hit.stored, hit.position).with("open", hit.position);
@@ -84,7 +84,7 @@ fn hits(request: &PageRequest, all: &[SearchHit], text: &str) -> Markup {
     card("Messages", shown_of(HITS_SHOWN, all.len()), table("Messages", "messages", head, rows))
 }
 
-fn gaps(request: &PageRequest, all: &[SearchGap]) -> Markup {
+fn gaps(request: &PageRequest, all: &[SearchGap]) -> Html {
     let rows = html! {
         @for gap in all.iter().take(GAPS_SHOWN) {
             tr {
@@ -102,7 +102,7 @@ fn gaps(request: &PageRequest, all: &[SearchGap]) -> Markup {
     card("Not searched", shown_of(GAPS_SHOWN, all.len()), table("Not searched", "", head, rows))
 }
 
-fn location(request: &PageRequest, namespace: &str, stored: Option<&Stored>) -> Markup {
+fn location(request: &PageRequest, namespace: &str, stored: Option<&Stored>) -> Html {
     let names_namespace = !namespace.is_empty() && (stored.is_none() || namespace != request.namespace());
     html! {
         @if let Some(stored) = stored {
@@ -117,6 +117,6 @@ fn from_position(namespace: &str, stored: &Stored, position: u64) -> Link {
     stored_link(namespace, stored).at(page).with("from", position)
 }
 
-fn shown_of(shown: usize, all: usize) -> Markup {
+fn shown_of(shown: usize, all: usize) -> Html {
     html! { @if all > shown { span.quiet { (shown) " of " (thousands(all as u64)) } } }
 }

@@ -1,6 +1,6 @@
 //! The ordering groups of a queue, oldest first: who holds each one, and what its first message waits for.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use phalanx_client::{ConsumerInfo, Error, Holder, OrderingGroup, Peek, PeekState, Peeked, QueueInfo};
 
 use crate::changes::messages::end_lease_link;
@@ -61,7 +61,7 @@ pub async fn read(request: &PageRequest, most: u32) -> Result<Vec<GroupRow>, Err
     Ok(groups.into_iter().map(row).collect())
 }
 
-pub fn render(request: &PageRequest, rows: &[GroupRow], info: &QueueInfo) -> Markup {
+pub fn render(request: &PageRequest, rows: &[GroupRow], info: &QueueInfo) -> Html {
     let rows = html! {
         @for GroupRow { group, first } in rows {
             @let key = str::from_utf8(&group.key).unwrap_or_default();
@@ -91,7 +91,7 @@ pub fn render(request: &PageRequest, rows: &[GroupRow], info: &QueueInfo) -> Mar
 }
 
 /// Why a group does not go on, if that is not just the lack of a consumer.
-pub fn blockage(row: &GroupRow, info: &QueueInfo) -> Option<Markup> {
+pub fn blockage(row: &GroupRow, info: &QueueInfo) -> Option<Html> {
     let key = html! { span.name { (key_text(&row.group)) } };
     let first = row.first.as_ref()?;
     match (&row.group.holder, &first.state) {
@@ -106,7 +106,7 @@ pub fn blockage(row: &GroupRow, info: &QueueInfo) -> Option<Markup> {
 }
 
 /// A consumer as `billing-3 (user:billing, 10.0.4.17:50312)`.
-pub fn who(consumer: &ConsumerInfo) -> Markup {
+pub fn who(consumer: &ConsumerInfo) -> Html {
     let known: Vec<&str> =
         [&*consumer.user, &consumer.address].into_iter().filter(|text| !text.is_empty()).collect();
     html! {
@@ -115,7 +115,7 @@ pub fn who(consumer: &ConsumerInfo) -> Markup {
     }
 }
 
-pub fn holder_text(holder: &Holder, info: &QueueInfo) -> Markup {
+pub fn holder_text(holder: &Holder, info: &QueueInfo) -> Html {
     match info.consumers.iter().find(|consumer| consumer.consumer_id == holder.consumer_id) {
         Some(consumer) => who(consumer),
         None => name(if holder.name.is_empty() { "a program that polls" } else { &holder.name }),
@@ -126,7 +126,7 @@ fn key_text(group: &OrderingGroup) -> String {
     if group.key.is_empty() { "the whole queue".to_owned() } else { excerpt(&group.key, KEY_CHARS_MAX) }
 }
 
-fn progress(request: &PageRequest, first: &Peeked) -> Markup {
+fn progress(request: &PageRequest, first: &Peeked) -> Html {
     html! {
         @match &first.state {
             PeekState::Leased { .. } => {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use phalanx_operator::messages::{InspectedTopic, LogEntry, LogSearch, LogSearchPage};
 use tokio::time::Instant;
 
@@ -55,7 +55,7 @@ pub async fn read_entry(topic: &InspectedTopic, position: u64) -> PageResult<Log
 }
 
 /// The list, next to the entry that is open.
-pub async fn section(request: &PageRequest) -> PageResult<Markup> {
+pub async fn section(request: &PageRequest) -> PageResult<Html> {
     let topic = inspect(request, request.name()).await?;
     let search = search_of(request);
     let from = request.params.number("from")?.unwrap_or_else(|| default_start(&topic, &search));
@@ -76,7 +76,7 @@ pub async fn section(request: &PageRequest) -> PageResult<Markup> {
     })
 }
 
-pub fn search_form(request: &PageRequest, page: &Link) -> Markup {
+pub fn search_form(request: &PageRequest, page: &Link) -> Html {
     let search = search_of(request);
     let command = request.command("topic search").argument(request.name()).option("filter", &search.filter);
     let command = command.option("body-contains", &search.body_contains).option("key", &search.key);
@@ -97,7 +97,7 @@ pub fn search_form(request: &PageRequest, page: &Link) -> Markup {
     }
 }
 
-pub fn headings(has_offsets: bool) -> Markup {
+pub fn headings(has_offsets: bool) -> Html {
     if has_offsets {
         columns(&["Offset", "Time", "Key", "Headers", "Value"])
     } else {
@@ -106,7 +106,7 @@ pub fn headings(has_offsets: bool) -> Markup {
 }
 
 /// The cells of an entry, which opens on the page `here`.
-pub fn cells(request: &PageRequest, topic: &InspectedTopic, entry: &LogEntry, here: Link) -> Markup {
+pub fn cells(request: &PageRequest, topic: &InspectedTopic, entry: &LogEntry, here: Link) -> Html {
     let message = &entry.message;
     let headers = phalanx_client::headers::user_headers(message)
         .map(|(name, value)| [name.as_bytes(), value].join(&b'='));
@@ -123,7 +123,7 @@ pub fn cells(request: &PageRequest, topic: &InspectedTopic, entry: &LogEntry, he
     }
 }
 
-fn panel(request: &PageRequest, topic: &InspectedTopic, entry: &LogEntry) -> PageResult<Markup> {
+fn panel(request: &PageRequest, topic: &InspectedTopic, entry: &LogEntry) -> PageResult<Html> {
     let again = request.link_to("send-again", request.name()).with("open", entry.position);
     let shown = ShownMessage {
         noun: if topic.has_offsets { "Offset" } else { "Message" },
@@ -137,7 +137,7 @@ fn panel(request: &PageRequest, topic: &InspectedTopic, entry: &LogEntry) -> Pag
     message::render(request, &shown)
 }
 
-fn list(request: &PageRequest, topic: &InspectedTopic, from: u64, page: &LogSearchPage) -> Markup {
+fn list(request: &PageRequest, topic: &InspectedTopic, from: u64, page: &LogSearchPage) -> Html {
     let at = |from| link(request, request.name(), from);
     let is_search = search_of(request) != LogSearch::default();
     let open = request.params.number("open").ok().flatten();

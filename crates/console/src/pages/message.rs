@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use phalanx_client::headers::dead_letter::{ATTEMPTS, CONSUMER, HISTORY};
 use phalanx_client::{
     AccessAction, Message, ParkedReason, PastDelivery, Peek, PeekState, Peeked, QueueInfo, ReturnReason,
@@ -14,7 +14,7 @@ use super::groups::holder_text;
 use super::log;
 use crate::changes::messages::end_lease_link;
 use crate::changes::send::is_editable;
-use crate::html::text::{Visible, escape, excerpt, since, size, span, thousands, time};
+use crate::html::text::{Visible, escape, excerpt, is_blank, since, size, span, thousands, time};
 use crate::html::widgets::{button, columns, empty, name, offset_links, pager, queue_link, table, tabs};
 use crate::html::{batch, body};
 use crate::web::error::{PageError, PageResult};
@@ -61,8 +61,8 @@ pub struct ShownMessage<'a> {
     pub view: &'a MessageView,
     pub past: &'a [PastDelivery],
     /// Terms and descriptions, and buttons.
-    pub facts: Markup,
-    pub buttons: Markup,
+    pub facts: Html,
+    pub buttons: Html,
 }
 
 pub async fn download(request: &PageRequest) -> PageResult {
@@ -102,7 +102,7 @@ pub async fn panel(
     sequence: u64,
     queue: &InspectedQueue,
     permissions: &Permissions,
-) -> Markup {
+) -> Html {
     let read = async {
         let peeked = read_message(request, request.name(), sequence, None).await?;
         let view = queue.view(&peeked);
@@ -134,7 +134,7 @@ pub async fn panel(
     read.await.unwrap_or_else(|error: PageError| html! { div #message { (error.banner()) } })
 }
 
-pub fn render(request: &PageRequest, shown: &ShownMessage<'_>) -> PageResult<Markup> {
+pub fn render(request: &PageRequest, shown: &ShownMessage<'_>) -> PageResult<Html> {
     let message = shown.message;
     let here = request.here().without(&["part"]);
     let decompressed = decompress(&message.body, shown.view, DECOMPRESSED_BYTES_MAX);
@@ -191,7 +191,7 @@ pub fn render(request: &PageRequest, shown: &ShownMessage<'_>) -> PageResult<Mar
                 MessageTab::History => (history(shown)),
             }
             dl.facts { (shown.facts) (fields(message, shown.view)) }
-            @if !shown.buttons.0.is_empty() { footer { (shown.buttons) } }
+            @if !is_blank(&shown.buttons) { footer { (shown.buttons) } }
         }
     })
 }
@@ -221,7 +221,7 @@ fn part_offset(request: &PageRequest) -> PageResult<usize> {
     Ok(request.params.number("part")?.map_or(0, |offset| usize::try_from(offset).unwrap_or(usize::MAX)))
 }
 
-fn body_part(request: &PageRequest, body: &[u8], tab: MessageTab) -> PageResult<Markup> {
+fn body_part(request: &PageRequest, body: &[u8], tab: MessageTab) -> PageResult<Html> {
     let body_len = body.len() as u64;
     let is_hex = tab == MessageTab::Hex;
     let length = if is_hex { HEX_PART_BYTES } else { TEXT_PART_BYTES };
@@ -239,7 +239,7 @@ fn body_part(request: &PageRequest, body: &[u8], tab: MessageTab) -> PageResult<
     })
 }
 
-fn properties(view: &MessageView) -> Markup {
+fn properties(view: &MessageView) -> Html {
     html! {
         @for of_protocol in view.properties.chunk_by(|one, next| one.protocol.name == next.protocol.name) {
             @let rows = html! {
@@ -253,20 +253,20 @@ fn properties(view: &MessageView) -> Markup {
     }
 }
 
-fn headers(shown: &ShownMessage<'_>) -> Markup {
+fn headers(shown: &ShownMessage<'_>) -> Html {
     let rows = html! {
         @for (header, value) in shown.view.headers(shown.message) {
             tr { td { (name(header)) } td { span.name { (escape(value, false)) } } }
         }
     };
-    if rows.0.is_empty() {
+    if is_blank(&rows) {
         empty("It has no headers.", None)
     } else {
         table("Headers", "pairs", columns(&["Name", "Value"]), rows)
     }
 }
 
-fn history(shown: &ShownMessage<'_>) -> Markup {
+fn history(shown: &ShownMessage<'_>) -> Html {
     let rows = html! {
         @for past in shown.past.iter().rev() {
             tr {
@@ -300,7 +300,7 @@ fn ending(reason: ReturnReason) -> &'static str {
     }
 }
 
-fn facts(request: &PageRequest, peeked: &Peeked, view: &MessageView, info: &QueueInfo) -> Markup {
+fn facts(request: &PageRequest, peeked: &Peeked, view: &MessageView, info: &QueueInfo) -> Html {
     let header = |name| peeked.message.headers.get(name).map(|value| escape(value, false));
     let to_time = |ms| SystemTime::UNIX_EPOCH.checked_add(Duration::from_millis(ms));
     html! {
@@ -333,7 +333,7 @@ fn facts(request: &PageRequest, peeked: &Peeked, view: &MessageView, info: &Queu
 }
 
 /// The fields of the message that are set.
-fn fields(message: &Message, view: &MessageView) -> Markup {
+fn fields(message: &Message, view: &MessageView) -> Html {
     let priority = if message.priority > 0 { message.priority.to_string() } else { String::new() };
     let fields: [(&str, &[u8]); 8] = [
         ("Message id", view.find("messageid").unwrap_or_default()),

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use phalanx_client::{AccessAction, MessageState, Peek, PeekState, Peeked, QueueInfo};
 use phalanx_gateway::RESERVED_PREFIX;
 use phalanx_operator::messages::{InspectedQueue, MessageView};
@@ -156,7 +156,7 @@ fn search_form(
     search: &MessageSearch,
     result: Option<&SearchResult>,
     info: &QueueInfo,
-) -> Markup {
+) -> Html {
     let is_newest_first = result.is_none_or(|result| result.is_newest_first);
     let command = search.add_to_command(request.command("queue peek").argument(request.name()));
     let is_from_start = request.params.text("from").is_empty();
@@ -204,7 +204,7 @@ fn list(
     result: &SearchResult,
     permissions: &Permissions,
     is_subscription: bool,
-) -> Markup {
+) -> Html {
     let here = request.here().without(&["open", "view", "part"]);
     let first = (!request.params.text("from").is_empty()).then(|| here.clone().without(&["from"]));
     let next = result.next_sequence.map(|next| here.clone().with("from", next));
@@ -253,7 +253,7 @@ fn actions(
     result: &SearchResult,
     permissions: &Permissions,
     is_subscription: bool,
-) -> Markup {
+) -> Html {
     let has_parked = result.rows.iter().any(|(peeked, _)| peeked.state == PeekState::Parked);
     let has_leased = result.rows.iter().any(|(peeked, _)| matches!(peeked.state, PeekState::Leased { .. }));
     let can_leave = search.state.2 != Some(MessageState::Leased);
@@ -273,7 +273,7 @@ fn actions(
     }
 }
 
-fn row(request: &PageRequest, here: &Link, peeked: &Peeked, view: &MessageView, is_open: bool) -> Markup {
+fn row(request: &PageRequest, here: &Link, peeked: &Peeked, view: &MessageView, is_open: bool) -> Html {
     let sequence = peeked.sequence;
     html! {
         tr.open[is_open] {

@@ -1,6 +1,6 @@
 //! One node: its statistics and, if it is unhealthy, what to do.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use phalanx_client::{AccessAction, ConditionKind, NodeResources, NodeStatus};
 use phalanx_operator::cluster::{ClusterTrouble, ClusterView};
 
@@ -35,7 +35,7 @@ pub async fn show(request: &PageRequest) -> PageResult {
 }
 
 /// Nothing, if the trouble is not one of this node.
-fn advice(cluster: &ClusterView, id: u64, trouble: &ClusterTrouble) -> Markup {
+fn advice(cluster: &ClusterView, id: u64, trouble: &ClusterTrouble) -> Html {
     let advice = match *trouble {
         ClusterTrouble::NodeSilent { node } if node == id => {
             let text = html! {
@@ -60,7 +60,7 @@ fn advice(cluster: &ClusterView, id: u64, trouble: &ClusterTrouble) -> Markup {
     banner(tone, html! { (Visible(&sentence(&trouble.to_string()))) " " (advice) }, html! {})
 }
 
-fn choices(cluster: &ClusterView, id: u64) -> Markup {
+fn choices(cluster: &ClusterView, id: u64) -> Html {
     let content = html! {
         dl.facts {
             dt { b { "Wait" } ", if it can start again with its disk" }
@@ -85,7 +85,7 @@ fn choices(cluster: &ClusterView, id: u64) -> Markup {
     card("Wait, replace or remove?", html! {}, content)
 }
 
-fn numbers(node: &NodeResources) -> Markup {
+fn numbers(node: &NodeResources) -> Html {
     let memory_bytes = Some(node.memory_bytes).filter(|bytes| *bytes > 0);
     let value = |text: String| html! { (text) };
     figures(&[
@@ -98,7 +98,7 @@ fn numbers(node: &NodeResources) -> Markup {
     ])
 }
 
-fn facts(cluster: &ClusterView, node: &NodeStatus) -> Markup {
+fn facts(cluster: &ClusterView, node: &NodeStatus) -> Html {
     let texts = [
         ("Zone", node.zone.as_str()),
         ("Machine", cluster.machine(node.node)),

@@ -1,6 +1,6 @@
 //! One object of a gateway: its problems, statistics, diagram, tables, child objects and actions.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use phalanx_gateway::Protocol;
 use phalanx_gateway::objects::{Action, Detail, Field, Kind, Object, Outcome, Query, Section, Stored, Value};
 use phalanx_operator::books::{ObjectBooks, scope, stored_names};
@@ -95,7 +95,7 @@ async fn groups(request: &PageRequest, own: &Kind, topic: &Object) -> Vec<Listin
     objects::list(request, &is_wanted, &query).await
 }
 
-fn head(request: &PageRequest, kind: &Kind, detail: &Detail) -> Markup {
+fn head(request: &PageRequest, kind: &Kind, detail: &Detail) -> Html {
     let Object { id, parent, stored, .. } = &detail.object;
     let (list_page, list_label) = section_page(kind.section);
     let messages = match kind.section {
@@ -136,7 +136,7 @@ fn is_figure(field: &Field) -> bool {
     }
 }
 
-fn numbers(object: &Object) -> Markup {
+fn numbers(object: &Object) -> Html {
     let fields = object.fields.iter().filter(|field| is_figure(field));
     let labelled: Vec<_> = fields.map(|field| (heading(field), &field.value)).collect();
     let cells: Vec<_> =
@@ -150,7 +150,7 @@ fn question(
     object: &Object,
     action: &Action,
     answer: Option<&PageResult<Outcome>>,
-) -> Markup {
+) -> Html {
     let content = html! {
         form.question.search action="object" {
             (hidden_fields(&object_link(&object.id).with("do", &action.name)))

@@ -1,6 +1,6 @@
 //! Lists of gateways' objects: those of a section, those of one kind, and the index of kinds.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use phalanx_gateway::Protocol;
 use phalanx_gateway::objects::{Edge, Kind, ObjectId, PAGE_OBJECTS_MAX, Query, Section, Stored, Value};
 
@@ -105,7 +105,7 @@ fn read_query(request: &PageRequest) -> Query {
     query.with_search(params.typed("q"))
 }
 
-fn head(request: &PageRequest, title: &str, query: &Query) -> Markup {
+fn head(request: &PageRequest, title: &str, query: &Query) -> Html {
     let first_page = request.here().without(&["after"]);
     let scopes = [("This namespace", ""), ("All namespaces", "all")].map(|(label, scope)| {
         (
@@ -125,7 +125,7 @@ fn head(request: &PageRequest, title: &str, query: &Query) -> Markup {
 }
 
 /// Says why a page has no rows, unless a gap does.
-fn nothing(plural: &str, query: &Query, listings: &[Listing]) -> Markup {
+fn nothing(plural: &str, query: &Query, listings: &[Listing]) -> Html {
     if listings.iter().any(|listing| !listing.page.objects.is_empty() || !listing.page.gaps.is_empty()) {
         return html! {};
     }
@@ -140,7 +140,7 @@ fn nothing(plural: &str, query: &Query, listings: &[Listing]) -> Markup {
 }
 
 /// The arrows of the first objects of the namespace, in one picture.
-async fn picture(request: &PageRequest, listings: &[Listing]) -> Markup {
+async fn picture(request: &PageRequest, listings: &[Listing]) -> Html {
     let mut sources: Vec<&ObjectId> = objects_of(listings)
         .filter(|object| object.parent.is_none() && object.id.namespace == request.namespace())
         .map(|object| &object.id)

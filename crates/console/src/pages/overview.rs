@@ -3,7 +3,7 @@
 
 use std::cmp::Reverse;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use phalanx_client::{QueueOrder, QueueStats, QueueStatsPage, QueueTotals};
 use phalanx_gateway::Protocol;
 use phalanx_gateway::objects::{Kind, PAGE_OBJECTS_MAX, Section, Value};
@@ -105,7 +105,7 @@ fn findings(
     (findings, omitted as u64 + all.survey.omitted)
 }
 
-fn health(findings: &[Finding], cluster: Option<&ClusterView>, survey: &ClusterSurvey) -> Markup {
+fn health(findings: &[Finding], cluster: Option<&ClusterView>, survey: &ClusterSurvey) -> Html {
     let namespaces: Vec<&String> = survey.namespaces.keys().collect();
     html! {
         @match (findings.first(), &namespaces[..]) {
@@ -122,7 +122,7 @@ fn health(findings: &[Finding], cluster: Option<&ClusterView>, survey: &ClusterS
 }
 
 /// A sum of which parts may be missing. `text` writes it.
-fn sum(known: f64, is_whole: bool, text: fn(f64) -> String) -> Markup {
+fn sum(known: f64, is_whole: bool, text: fn(f64) -> String) -> Html {
     html! {
         @if is_whole { (text(known)) }
         @else if known >= 1.0 { "≥\u{a0}" (text(known)) }
@@ -134,12 +134,12 @@ fn count(number: f64) -> String {
     thousands(number as u64)
 }
 
-fn total(page: Option<&QueueStatsPage>, pick: fn(&QueueTotals) -> f64, text: fn(f64) -> String) -> Markup {
+fn total(page: Option<&QueueStatsPage>, pick: fn(&QueueTotals) -> f64, text: fn(f64) -> String) -> Html {
     let is_whole = page.is_some_and(|page| page.missing_shards.is_empty());
     sum(page.map_or(0.0, |page| pick(&page.totals)), is_whole, text)
 }
 
-fn field_total(listings: &[Listing], key: &str, text: fn(f64) -> String) -> Markup {
+fn field_total(listings: &[Listing], key: &str, text: fn(f64) -> String) -> Html {
     let values = objects_of(listings).filter_map(|object| object.field(key));
     let is_whole = listings.iter().all(|one| one.page.gaps.is_empty() && one.page.next.is_none())
         && values.clone().all(|value| *value != Value::Unknown);
@@ -151,7 +151,7 @@ fn numbers(
     stats: Option<&QueueStatsPage>,
     groups: &[Listing],
     logs: &[Listing],
-) -> Markup {
+) -> Html {
     let nodes = cluster.map_or(html! { span.quiet { (UNKNOWN) } }, |cluster| {
         let all = cluster.status.nodes.len();
         let lost = cluster.lost_nodes().len();
@@ -179,7 +179,7 @@ fn numbers(
     figures(&cells)
 }
 
-fn first_queues(request: &PageRequest, stats: &QueueStatsPage, survey: &ClusterSurvey) -> Markup {
+fn first_queues(request: &PageRequest, stats: &QueueStatsPage, survey: &ClusterSurvey) -> Html {
     let troubled = survey.namespaces.get(request.namespace()).and_then(Option::as_ref);
     let troubled = troubled.map_or(&[][..], |page| &page.queues);
     let others = stats.queues.iter().filter(|queue| troubled.iter().all(|one| one.uid != queue.uid));
@@ -206,7 +206,7 @@ fn first_queues(request: &PageRequest, stats: &QueueStatsPage, survey: &ClusterS
     card("Queues to look at first", all, content)
 }
 
-fn namespaces(request: &PageRequest, all: &ClusterSurvey) -> Markup {
+fn namespaces(request: &PageRequest, all: &ClusterSurvey) -> Html {
     let mut pages: Vec<_> = all.namespaces.iter().map(|(name, page)| (name, page.as_ref())).collect();
     pages.sort_by_key(|(_, page)| Reverse(page.map(|page| page.totals.in_trouble)));
     let rows = html! {

@@ -1,7 +1,7 @@
 //! The policies of a namespace in order of precedence, each with the queues that it matches.
 
 use futures::{StreamExt as _, stream};
-use maud::{Markup, html};
+use maud::{Html, html};
 use phalanx_client::{AccessAction, Extended, Policy, QueueStatsPage, QueueStatsQuery};
 
 use crate::html::text::{Visible, counted};
@@ -28,7 +28,7 @@ pub async fn show(request: &PageRequest) -> PageResult {
     let total = policies.len() as u64;
     let shown =
         policies.into_iter().skip(usize::try_from(offset).unwrap_or(usize::MAX)).take(POLICIES_PER_PAGE);
-    let rows: Vec<Markup> =
+    let rows: Vec<Html> =
         stream::iter(shown).map(|policy| row(request, policy, missing)).buffered(PARALLEL).collect().await;
     let (previous, next) = offset_links(&request.here(), "offset", offset, POLICIES_PER_PAGE as u64, total);
     let head = html! {
@@ -70,7 +70,7 @@ pub async fn queues_matching(request: &PageRequest, pattern: &str) -> Option<Que
     part(request.queue_stats(&query)).await.ok()
 }
 
-async fn row(request: &PageRequest, policy: Extended<Policy>, missing: MissingRight) -> Markup {
+async fn row(request: &PageRequest, policy: Extended<Policy>, missing: MissingRight) -> Html {
     let fitting = queues_matching(request, &policy.pattern).await;
     let settings = settings_of(false).into_iter();
     let values = settings.map(|setting| (setting.label, settings::text(setting, &policy.settings())));

@@ -1,6 +1,6 @@
 //! One queue or subscription: why it is stalled, its last hour, and its groups, consumers and settings.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use phalanx_client::{
     AccessAction, AuditEntry, AuditQuery, ConsumerInfo, Extended, QueueCondition, QueueInfo, QueueStats,
 };
@@ -100,7 +100,7 @@ async fn last_update(
     entries.into_iter().find(|entry| UPDATE_CALLS.contains(&&*entry.call) && entry.outcome == "ok")
 }
 
-fn head(request: &PageRequest, view: &QueueView) -> Markup {
+fn head(request: &PageRequest, view: &QueueView) -> Html {
     let queue = &view.info.queue;
     let lacks = |action| view.permissions.lacks(action);
     let link = |page| request.link_to(page, &queue.name);
@@ -159,7 +159,7 @@ fn head(request: &PageRequest, view: &QueueView) -> Markup {
     }
 }
 
-fn sentence(request: &PageRequest, view: &QueueView, discards: Option<Markup>) -> Markup {
+fn sentence(request: &PageRequest, view: &QueueView, discards: Option<Html>) -> Html {
     let Some(finding) = diagnosis::of_queue(request, &view.stats) else {
         let stats = &view.stats;
         let consumers = counted(view.stats.consumers.into(), "consumer");
@@ -190,7 +190,7 @@ fn sentence(request: &PageRequest, view: &QueueView, discards: Option<Markup>) -
     html! { (banner(finding.tone, text, help)) (discards.unwrap_or_default()) }
 }
 
-fn numbers(view: &QueueView) -> Markup {
+fn numbers(view: &QueueView) -> Html {
     let info = &view.info;
     let value = |text: String| html! { (text) };
     let deferred = match view.stats.deferred {
@@ -207,7 +207,7 @@ fn numbers(view: &QueueView) -> Markup {
     ])
 }
 
-fn group_card(request: &PageRequest, view: &QueueView) -> Markup {
+fn group_card(request: &PageRequest, view: &QueueView) -> Html {
     let missing = view.permissions.lacks(AccessAction::Browse);
     let all = button(
         &format!("Groups ({})", thousands(view.info.groups)),
@@ -223,7 +223,7 @@ fn group_card(request: &PageRequest, view: &QueueView) -> Markup {
     card("Oldest ordering groups", all, content)
 }
 
-fn parts(request: &PageRequest, view: &QueueView) -> Markup {
+fn parts(request: &PageRequest, view: &QueueView) -> Html {
     let rows = html! {
         @for part in view.info.parts() {
             tr {
@@ -240,7 +240,7 @@ fn parts(request: &PageRequest, view: &QueueView) -> Markup {
     card("Parts", html! {}, table("Parts", "n4", head, rows))
 }
 
-fn consumers(request: &PageRequest, info: &QueueInfo) -> Markup {
+fn consumers(request: &PageRequest, info: &QueueInfo) -> Html {
     let mut consumers: Vec<&ConsumerInfo> = info.consumers.iter().collect();
     consumers.sort_by_key(|consumer| (&consumer.name, consumer.consumer_id.map(|id| id.to_u128())));
     let rows = html! {
@@ -280,7 +280,7 @@ fn consumers(request: &PageRequest, info: &QueueInfo) -> Markup {
     card("Consumers", shown, content)
 }
 
-fn settings(request: &PageRequest, view: &QueueView) -> Markup {
+fn settings(request: &PageRequest, view: &QueueView) -> Html {
     let rows = html! {
         @for (index, setting) in settings_of(view.stats.is_subscription).into_iter().enumerate() {
             @let (value, origin) = value_and_origin(&view.info, setting);
@@ -309,7 +309,7 @@ fn settings(request: &PageRequest, view: &QueueView) -> Markup {
 }
 
 /// A dead-letter target may be a queue or a topic: the search knows which.
-fn target_link(request: &PageRequest, target: &str) -> Markup {
+fn target_link(request: &PageRequest, target: &str) -> Html {
     html! { a.name href=(request.link("find").with("q", target)) { (Visible(target)) } }
 }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use phalanx_gateway::objects::{
     Detail, Field, Kind, Object, ObjectError, ObjectId, PAGE_OBJECTS_MAX, Section, Stored,
 };
@@ -67,7 +67,7 @@ impl GatewayViews {
     }
 
     /// Who holds the queue's messages.
-    pub fn holders(&self, request: &PageRequest) -> Markup {
+    pub fn holders(&self, request: &PageRequest) -> Html {
         let buttons = |object: &Object| {
             let mut details = self.connection_details.iter().flatten();
             details.find(|detail| detail.object.id == object.id).map(change_buttons).unwrap_or_default()
@@ -81,7 +81,7 @@ impl GatewayViews {
     }
 
     /// The queue in the terms of each protocol that knows it.
-    pub fn views(&self, request: &PageRequest) -> Markup {
+    pub fn views(&self, request: &PageRequest) -> Html {
         html! {
             @for view in &self.views {
                 @match view { Ok(detail) => (render_view(request, detail)), Err(error) => (error.banner()) }
@@ -95,7 +95,7 @@ async fn details(request: &PageRequest, listings: &[Listing]) -> Vec<PageResult<
     objects::describe_all(request, &ids).await
 }
 
-fn render_view(request: &PageRequest, detail: &Detail) -> Markup {
+fn render_view(request: &PageRequest, detail: &Detail) -> Html {
     // The page has the queue's numbers already.
     let fields: Vec<&Field> =
         detail.object.fields.iter().filter(|field| amount(&field.value).is_none()).collect();
@@ -108,7 +108,7 @@ fn render_view(request: &PageRequest, detail: &Detail) -> Markup {
 }
 
 /// The page has its own button that deletes the queue.
-fn change_buttons(detail: &Detail) -> Markup {
+fn change_buttons(detail: &Detail) -> Html {
     html! {
         @for action in detail.actions.iter().filter(|action| action.is_change && action.name != DELETE) {
             (object_detail::change_button(&detail.object.id, action))

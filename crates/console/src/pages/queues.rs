@@ -1,6 +1,6 @@
 //! The list of queues: searched by name, filtered by condition, and sorted by any column.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use phalanx_client::{QueueFilter, QueueOrder, QueueStatsPage, QueueStatsQuery};
 
 use crate::html::queue_table::{self, ORDERS};
@@ -68,7 +68,7 @@ pub async fn show(request: &PageRequest) -> PageResult {
     Ok(Page::new("queues", "Queues", content).live().into())
 }
 
-fn rows(request: &PageRequest, query: &QueueStatsQuery, page: &QueueStatsPage) -> Markup {
+fn rows(request: &PageRequest, query: &QueueStatsQuery, page: &QueueStatsPage) -> Html {
     let heading = |&(word, label, order): &Choice<QueueOrder>| {
         let is_current = order == query.order;
         let is_ascending = (order == QueueOrder::Name) != query.reverse;

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::time::SystemTime;
 
 use futures::{StreamExt as _, stream};
-use maud::{Markup, html};
+use maud::{Html, html};
 use phalanx_operator::messages::LogSearch;
 use tokio::time::Instant;
 
@@ -22,7 +22,7 @@ const UNFINISHED_SHOWN: usize = 50;
 /// What was found in one or more partitions.
 #[derive(Default)]
 struct FoundRecords {
-    rows: Vec<(SystemTime, Markup)>,
+    rows: Vec<(SystemTime, Html)>,
     looked_at: u64,
     has_offsets: bool,
     /// The topics that were not read to their end, and where to go on.
@@ -85,7 +85,7 @@ async fn search_one(request: &PageRequest, name: String, deadline: Instant) -> P
     })
 }
 
-fn list(request: &PageRequest, found: &FoundRecords) -> Markup {
+fn list(request: &PageRequest, found: &FoundRecords) -> Html {
     let is_search = log::search_of(request) != LogSearch::default();
     // More could leave out a record of a busy partition that is newer than one which is shown.
     let rows_max = if is_search { ROWS_MAX } else { ROWS_PER_PAGE };

@@ -2,7 +2,7 @@
 //! next firing.
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use maud::{Markup, html};
+use maud::{Html, html};
 use phalanx_client::{AccessAction, Error, QueueFilter, QueueStatsQuery, ScheduleInfo};
 
 use super::topics::or_none;
@@ -76,7 +76,7 @@ async fn read(request: &PageRequest, queue: String) -> Result<Vec<ScheduleRow>, 
     Ok(schedules.into_iter().map(|info| ScheduleRow { queue: queue.clone(), info, missing }).collect())
 }
 
-fn render(request: &PageRequest, ScheduleRow { queue, info, missing }: &ScheduleRow) -> Markup {
+fn render(request: &PageRequest, ScheduleRow { queue, info, missing }: &ScheduleRow) -> Html {
     let (word, label) = if info.paused { ("resume", "Resume") } else { ("pause", "Pause") };
     let link =
         request.link_to("pause-schedule", queue).with("schedule", &info.schedule.name).with("do", word);

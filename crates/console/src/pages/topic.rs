@@ -1,6 +1,6 @@
 //! One topic: its numbers, subscriptions, bindings, and its log.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use phalanx_client::{AccessAction, BindingInfo, QueueStats, StandaloneSubscription, Subscription};
 use phalanx_gateway::objects::{ObjectId, Role, Stored};
 
@@ -91,7 +91,7 @@ pub async fn show(request: &PageRequest) -> PageResult {
 }
 
 /// Links to the parts of `whole` around this one, by their numbers.
-async fn part_tabs(request: &PageRequest, whole: &ObjectId) -> Markup {
+async fn part_tabs(request: &PageRequest, whole: &ObjectId) -> Html {
     let Ok(detail) = part(request.objects().describe(whole)).await else { return html! {} };
     let parts = &detail.object.stored;
     let own = parts.iter().position(|part| part.name() == request.name()).unwrap_or(0);
@@ -107,7 +107,7 @@ fn subscription_card(
     stats: &[QueueStats],
     all: &[Subscription],
     lacking: &[MissingRight],
-) -> Markup {
+) -> Html {
     let rows = html! {
         @for (queue, missing) in stats.iter().zip(lacking.iter().copied()) {
             @let settings =
@@ -148,7 +148,7 @@ fn subscription_card(
     )
 }
 
-fn standalone_card(request: &PageRequest, namespace: &str, all: &[StandaloneSubscription]) -> Markup {
+fn standalone_card(request: &PageRequest, namespace: &str, all: &[StandaloneSubscription]) -> Html {
     let rows = html! {
         @for one in all.iter().take(ROWS_SHOWN).map(|one| &one.subscription) {
             tr {
@@ -164,7 +164,7 @@ fn standalone_card(request: &PageRequest, namespace: &str, all: &[StandaloneSubs
     card(title, html! {}, table(title, "", columns(&["Subscription", "Namespace"]), rows))
 }
 
-fn binding_card(request: &PageRequest, bindings: &[BindingInfo]) -> Markup {
+fn binding_card(request: &PageRequest, bindings: &[BindingInfo]) -> Html {
     let rows = html! {
         @for info in bindings {
             @let binding = &info.binding;
@@ -190,7 +190,7 @@ fn binding_card(request: &PageRequest, bindings: &[BindingInfo]) -> Markup {
     )
 }
 
-fn conditions(pattern: &str, filter: &str) -> Markup {
+fn conditions(pattern: &str, filter: &str) -> Html {
     html! {
         @if pattern.is_empty() && filter.is_empty() { span.quiet { "everything" } }
         @if !pattern.is_empty() { (name(pattern)) " " }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use phalanx_gateway::objects::{Object, ObjectId, PAGE_OBJECTS_MAX, Section, Value};
 
 use super::objects::SECTION_ROWS;
@@ -72,7 +72,7 @@ impl TopicObjects {
         objects_of(&self.topics).flat_map(|object| &object.stored).any(|stored| stored.name() == topic)
     }
 
-    pub fn render(&self, request: &PageRequest) -> Markup {
+    pub fn render(&self, request: &PageRequest) -> Html {
         let children = |topic: &Object, column_count| self.child_rows(topic, column_count);
         let extras = RowExtras { buttons: None, children: Some(&children) };
         html! {
@@ -82,7 +82,7 @@ impl TopicObjects {
         }
     }
 
-    fn child_rows(&self, topic: &Object, column_count: usize) -> Markup {
+    fn child_rows(&self, topic: &Object, column_count: usize) -> Html {
         let children = self.children.get(&topic.id).map_or(&[][..], Vec::as_slice);
         // The topic also counts those in other namespaces.
         let listed_count = children.len() as u64;
@@ -106,7 +106,7 @@ impl TopicObjects {
 }
 
 /// Topics whose gateway is off or silent, each with the number of its parts. They are still one row each.
-pub fn unserved(request: &PageRequest, part_counts: &BTreeMap<ObjectId, u64>) -> Markup {
+pub fn unserved(request: &PageRequest, part_counts: &BTreeMap<ObjectId, u64>) -> Html {
     let stored = request.link("topics").with("internal", 1);
     let rows = html! {
         @for (id, count) in part_counts.iter().take(SECTION_ROWS) {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use maud::{Markup, html};
+use maud::{Html, html};
 use phalanx_client::{BindingInfo, Error, QueueOrder, QueueStats, QueueStatsQuery, Topic};
 use phalanx_gateway::objects::{Role, Stored};
 
@@ -122,7 +122,7 @@ pub async fn bindings(request: &PageRequest, topic: &str, most: usize) -> Result
     Ok(infos.into_iter().flatten().collect())
 }
 
-pub fn binding_state(info: &BindingInfo) -> (Tone, Markup) {
+pub fn binding_state(info: &BindingInfo) -> (Tone, Html) {
     let (tone, word) = if info.target_gone { (Tone::Bad, "target deleted") } else { (Tone::Well, "well") };
     (tone, state(tone, word))
 }
@@ -168,7 +168,7 @@ async fn read_edges(
     Ok((topic, edges))
 }
 
-fn list(request: &PageRequest, graph: &TopicGraph) -> Markup {
+fn list(request: &PageRequest, graph: &TopicGraph) -> Html {
     let rows = html! {
         @for (topic, edges) in graph {
             @let topic = html! { td { a.name href=(request.link_to("topic", topic)) { (Visible(topic)) } } };

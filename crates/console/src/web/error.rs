@@ -1,7 +1,7 @@
 //! Errors of pages and changes: what happened, and what to do.
 
 use http::StatusCode;
-use maud::{Markup, html};
+use maud::{Html, html};
 use phalanx_client::Error;
 use phalanx_gateway::objects::ObjectError;
 
@@ -17,7 +17,7 @@ pub enum PageError {
     Cluster(Error),
     Object(ObjectError),
     /// A change of several things has failed at one: how far it came, and why.
-    Interrupted(Markup, Box<Self>),
+    Interrupted(Html, Box<Self>),
     /// What the person typed, or the address, cannot be used. A whole sentence.
     Input(String),
     /// What the form showed is no longer true. A whole sentence.
@@ -79,7 +79,7 @@ impl PageError {
     }
 
     /// The error within a page, of which the rest could be made.
-    pub fn banner(&self) -> Markup {
+    pub fn banner(&self) -> Html {
         let text = match self {
             Self::Cluster(error) if error.is_unsupported() => html! {
                 "A node is too old for this. Try again when all nodes are upgraded, and after "

@@ -3,7 +3,7 @@
 
 use std::fmt::{self, Display};
 
-use maud::Render;
+use maud::{Output, ToHtml};
 
 /// The relative address of a page.
 #[derive(Clone, Debug)]
@@ -59,8 +59,8 @@ impl Display for Link {
     }
 }
 
-impl Render for Link {
-    fn render_to(&self, buffer: &mut String) {
-        self.to_string().render_to(buffer);
+impl ToHtml for Link {
+    fn append_html_to(&self, output: &mut Output) {
+        output.push(self.to_string());
     }
 }

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use http::header::{CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_TYPE, LOCATION, STRICT_TRANSPORT_SECURITY};
 use http::{HeaderMap, HeaderValue, Response, StatusCode};
-use maud::Markup;
+use maud::Html;
 
 use super::link::Link;
 
@@ -32,14 +32,14 @@ pub struct Page {
     pub title: String,
     /// The entry of the navigation that it belongs to.
     pub section: &'static str,
-    pub content: Markup,
+    pub content: Html,
     /// Whether browsers fetch it again and again. Pages that search through messages do not.
     pub is_live: bool,
     pub status: StatusCode,
 }
 
 impl Page {
-    pub fn new(section: &'static str, title: impl Into<String>, content: Markup) -> Self {
+    pub fn new(section: &'static str, title: impl Into<String>, content: Html) -> Self {
         Self { title: title.into(), section, content, is_live: false, status: StatusCode::OK }
     }
 
@@ -54,7 +54,7 @@ impl From<Page> for Reply {
     }
 }
 
-pub fn html(status: StatusCode, markup: Markup) -> Response<Bytes> {
+pub fn html(status: StatusCode, markup: Html) -> Response<Bytes> {
     response(status, "text/html; charset=utf-8", markup.into_string().into())
 }
 

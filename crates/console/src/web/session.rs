@@ -99,7 +99,7 @@ impl Sessions {
                 self.cookies(request.headers()).find_map(|hash| sessions.get_key_value(&hash))?;
             let is_over = session.expires_at <= Instant::now() || session.viewer.revoked.is_cancelled();
             let token = session.token.clone().filter(|(_, checked_at)| checked_at.elapsed() >= RECHECK_AFTER);
-            (*hash, Some(Arc::clone(&session.viewer)).filter(|_| !is_over), token)
+            (*hash, (!is_over).then(|| Arc::clone(&session.viewer)), token)
         };
         let viewer = viewer?;
         if let (Some((token, _)), SignIn::Accounts(callers)) = (token, &self.sign_in) {

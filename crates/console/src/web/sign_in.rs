@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use http::{HeaderValue, Method, Request, Response, StatusCode, header};
-use maud::{Markup, html};
+use maud::{Html, html};
 use phalanx_gateway::LoginError;
 
 use super::error::sentence;
@@ -114,7 +114,7 @@ pub fn form(console: &ConsoleState, next: &str, user: &str, problem: Option<&str
     reply::html(StatusCode::UNAUTHORIZED, frame::render_without_session(&console.options, "Sign in", content))
 }
 
-fn account_fields(user: &str) -> Markup {
+fn account_fields(user: &str) -> Html {
     html! {
         label {
             "User" input name="user" value=(user) autocomplete="username" autocapitalize="none" autofocus;

@@ -14,7 +14,7 @@ use phalanx_gateway::{Accepted, Listener, Peer};
 use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::ServerConfig;
-use tokio_rustls::rustls::crypto::ring::default_provider;
+use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
@@ -68,7 +68,8 @@ impl DevTls {
 }
 
 fn load(certificate: &Path, key: &Path) -> Result<TlsAcceptor, Box<dyn StdError>> {
-    let config = ServerConfig::builder_with_provider(Arc::new(default_provider()))
+    #[expect(deprecated, reason = "the other provider is a large C library: see ADR 0013")]
+    let config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
         .with_safe_default_protocol_versions()?
         .with_no_client_auth()
         .with_single_cert(

@@ -88,6 +88,7 @@ impl KubernetesApi {
             Vec::new()
         };
         // Fails if a provider was installed before; that one is used then.
+        #[expect(deprecated, reason = "the other provider is a large C library: see ADR 0013")]
         let _ = tokio_rustls::rustls::crypto::ring::default_provider().install_default();
         let builder = Client::builder().redirect(Policy::none()).no_proxy().http1_only();
         let client = builder.timeout(RESPONSE_TIMEOUT).tls_certs_only(authorities).build().map_err(failed)?;

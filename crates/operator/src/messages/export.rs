@@ -66,7 +66,7 @@ impl ExportFormat {
         object.insert("enqueued_ms".to_owned(), json!(unix_ms(row.time)));
         add_view(&mut object, row.message, &row.view);
         crate::messages::json::message(&mut object, row.message);
-        output.extend(Value::Object(object).to_string().bytes().chain([b'\n']));
+        output.extend(Value::Object(object).to_string().bytes().chain(*b"\n"));
     }
 }
 

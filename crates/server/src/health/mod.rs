@@ -218,7 +218,7 @@ impl NodeHealth {
         let (node, _) = others.iter().find(|(_, peer)| peer.link().is_broken(self.node))?;
         let condition =
             NodeCondition::of_node(ConditionKind::LinkBroken).with_details(&format!("node {node}"));
-        Some(condition).filter(|_| !Canary::BrokenLinkIgnored.is_planted())
+        (!Canary::BrokenLinkIgnored.is_planted()).then_some(condition)
     }
 
     fn issuer_condition(&self) -> Option<NodeCondition> {

@@ -79,6 +79,7 @@ async fn read((certificate, key): &(PathBuf, PathBuf)) -> Result<Arc<ServerConfi
     let chain = parse_certificates(&chain).map_err(wrong_certificate)?;
     let key = tokio::fs::read(key).await.map_err(|error| wrong_key(error.to_string()))?;
     let key = PrivateKeyDer::from_pem_slice(&key).map_err(|error| wrong_key(error.to_string()))?;
+    #[expect(deprecated, reason = "the other provider is a large C library: see ADR 0013")]
     let provider = Arc::new(ring::default_provider());
     listener_config(&provider, None, (&[&TLS13, &TLS12], &[b"http/1.1"]), (chain, key))
         .map_err(|error| wrong_certificate(error.to_string()))

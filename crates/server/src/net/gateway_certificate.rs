@@ -83,6 +83,7 @@ impl GatewayChain {
         let chain = parse_certificates(&pem).map_err(|why| wrong_chain(&why))?;
         let key = key.map_err(|error| wrong_key(&error))?;
         let key = PrivateKeyDer::from_pem_slice(&key).map_err(|error| wrong_key(&error))?;
+        #[expect(deprecated, reason = "the other provider is a large C library: see ADR 0013")]
         let certified = CertifiedKey::from_der(chain, key, &ring::default_provider());
         Ok(Self { pem, certified: Arc::new(certified.map_err(|error| wrong_chain(&error))?) })
     }

@@ -353,6 +353,7 @@ impl Files {
             key.map_err(|error| TlsError::new("tls.key", &section.key, &error))
         };
         let roots = Arc::new(roots);
+        #[expect(deprecated, reason = "the other provider is a large C library: see ADR 0013")]
         let provider = Arc::new(ring::default_provider());
         let verifier = WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), Arc::clone(&provider))
             .build()

@@ -186,6 +186,7 @@ async fn a_gateway_speaks_tls_with_clients_of_every_age() {
             let roots = [CertificateDer::from_pem_slice(ca.pem.as_bytes()).unwrap()];
             let mut store = RootCertStore::empty();
             store.add_parsable_certificates(roots);
+            #[expect(deprecated, reason = "the other provider is a large C library: see ADR 0013")]
             let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()));
             let builder = builder.with_protocol_versions(&[version]).unwrap().with_root_certificates(store);
             let connector = TlsConnector::from(Arc::new(builder.with_no_client_auth()));

@@ -74,6 +74,7 @@ async fn listen(tls: &Arc<Tls>, kind: ListenerKind) -> String {
 async fn open(address: &str, trusted: &Ca, own: &(String, String)) -> io::Result<TlsStream<TcpStream>> {
     let mut roots = RootCertStore::empty();
     roots.add(der(&trusted.pem)).unwrap();
+    #[expect(deprecated, reason = "the other provider is a large C library: see ADR 0013")]
     let config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
         .with_safe_default_protocol_versions()
         .unwrap()

@@ -1,7 +1,6 @@
 //! The checkpoint engine backed by redb, which keeps copy-on-write pages with checksums in one file.
 
 use std::fs::{self, File};
-use std::io;
 use std::ops::Bound;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
@@ -10,8 +9,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use redb::backends::FileBackend;
 use redb::{
-    BackendError, Database, DatabaseError, Durability, ReadableDatabase as _, StorageBackend, StorageError,
-    TableDefinition, WriteTransaction,
+    BackendError, Database, DatabaseError, Durability, ReadableDatabase as _, ReadableTable as _,
+    StorageBackend, StorageError, TableDefinition, WriteTransaction,
 };
 
 use crate::Error;
@@ -53,27 +52,27 @@ impl std::fmt::Debug for ReservedFile {
 type RangeBound = Bound<u64>;
 
 impl StorageBackend for ReservedFile {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         self.file.len()
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         self.file.read(offset, out)
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
-        self.reserve.write(|| self.file.set_len(len))
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
+        Ok(self.reserve.write(|| Ok(self.file.set_len(len)?))?)
     }
 
-    fn sync_data(&self) -> io::Result<()> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         self.file.sync_data()
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        self.reserve.write(|| self.file.write(offset, data))
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
+        Ok(self.reserve.write(|| Ok(self.file.write(offset, data)?))?)
     }
 
-    fn close(&self) -> io::Result<()> {
+    fn close(&self) -> Result<(), BackendError> {
         self.file.close()
     }
 
@@ -116,7 +115,7 @@ fn open_store(dir: &Path, reserve: &Arc<SpaceReserve>) -> Result<Arc<dyn Engine>
     let file = File::options().read(true).write(true).create(true).truncate(false).open(&path);
     let file = file.map_err(|error| Error::io("open", &path, error))?;
     let opened = catch_unwind(AssertUnwindSafe(|| {
-        let backend = ReservedFile { file: FileBackend::new(file)?, reserve: Arc::clone(reserve) };
+        let backend = ReservedFile { file: FileBackend::new(file), reserve: Arc::clone(reserve) };
         Database::builder().set_cache_size(CACHE_BYTES).create_with_backend(backend)
     }));
     let db = match opened {

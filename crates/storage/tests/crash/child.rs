@@ -9,7 +9,7 @@ use bytes::Bytes;
 use phalanx_storage::Error;
 use phalanx_storage::checkpoint::{Engine, ReplicaCheckpoint};
 use rand::rngs::SmallRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 
 use crate::case::{self, Case, Expectations, NextStep};
 use crate::image::{Disk, Survives};

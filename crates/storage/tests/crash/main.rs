@@ -26,7 +26,7 @@ use std::sync::{Arc, Mutex};
 use bytes::Bytes;
 use phalanx_storage::checkpoint::{ManifestFields, ReplicaCheckpoint};
 use rand::rngs::SmallRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 
 use case::{CASE_VARIABLE, Case, Expectations, NextStep};
 use image::{Disk, Image, Survives};

@@ -379,8 +379,18 @@ macro_rules! calls {
     )*};
 }
 
+/// The compiler insists on the true signature of this call, because the standard library uses it.
+///
+/// # Safety
+/// As the C library's call of this name.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn open(name: *const c_char, flags: c_int, mut rest: ...) -> c_int {
+    let has_mode = flags & libc::O_CREAT != 0 || flags & libc::O_TMPFILE == libc::O_TMPFILE;
+    // SAFETY: the caller's arguments, passed on. With these flags, it must give a mode.
+    unsafe { open_at(libc::AT_FDCWD, name, flags, if has_mode { rest.next_arg() } else { 0 }) }
+}
+
 calls! {
-    open(name: *const c_char, flags: c_int, mode: c_uint) -> c_int = open_at(libc::AT_FDCWD, name, flags, mode);
     open64(name: *const c_char, flags: c_int, mode: c_uint) -> c_int = open_at(libc::AT_FDCWD, name, flags, mode);
     openat(dir: c_int, name: *const c_char, flags: c_int, mode: c_uint) -> c_int = open_at(dir, name, flags, mode);
     openat64(dir: c_int, name: *const c_char, flags: c_int, mode: c_uint) -> c_int = open_at(dir, name, flags, mode);

@@ -15,7 +15,7 @@ use phalanx_storage::checkpoint::{
     Engine, ManifestFields, ReplicaCheckpoint, SledOptions, maintain, open_redb, open_sled_with,
 };
 use rand::rngs::SmallRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 
 use crate::syscalls::{Mark, mark};
 

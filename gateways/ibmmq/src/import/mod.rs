@@ -66,7 +66,6 @@ impl Definitions {
     ///
     /// # Errors
     /// If the cluster cannot be reached, denies access, or is too old. Importing again is safe.
-    #[must_use]
     pub fn import(
         mut self,
         client: &Client,

@@ -207,7 +207,6 @@ impl ConnectionGuard {
     }
 
     /// Resolves, with the reason for the client, when an operator closes it. The gateway must then end it.
-    #[must_use]
     pub fn closed(&self) -> futures::future::BoxFuture<'static, String> {
         let entry = Arc::clone(&self.entry);
         Box::pin(async move {

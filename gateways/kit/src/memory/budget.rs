@@ -162,7 +162,6 @@ impl MemoryShare {
     }
 
     /// Counts each connection until its socket is dropped, and closes those for which there is no memory.
-    #[must_use]
     pub fn admit_connections(&self, clients: IncomingClients) -> IncomingClients {
         let Self { gateway, connections, .. } = self.clone();
         let refusals = LogLimit::new();

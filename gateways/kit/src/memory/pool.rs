@@ -227,7 +227,7 @@ impl Reservation {
     pub fn try_grow(&mut self, bytes: usize) -> bool {
         let pool = &self.pool.0;
         let grown = |used: usize| used.checked_add(bytes).filter(|sum| *sum <= pool.limit_bytes(used));
-        if let Ok(used_before) = pool.used_bytes.fetch_update(SeqCst, SeqCst, grown) {
+        if let Ok(used_before) = pool.used_bytes.try_update(SeqCst, SeqCst, grown) {
             pool.record(used_before, self.bytes, self.bytes + bytes);
         } else if bytes > 0 && !pool.claim_guarantee(self.bytes, self.bytes.saturating_add(bytes)) {
             pool.refusal_count.fetch_add(1, SeqCst);

@@ -51,7 +51,6 @@ struct Collection<'a> {
 impl ObjectServer {
     /// Adds objects to `metrics` until the future is dropped. `named_max` of each kind get series of their
     /// own.
-    #[must_use]
     pub fn collect(self, callers: &Callers, metrics: Metrics, named_max: usize) -> BoxFuture<'static, ()> {
         let caller = callers.own_caller();
         Box::pin(async move {

@@ -30,12 +30,14 @@ const KEEPALIVE_RETRIES: u32 = 3;
 pub(super) type HttpClient = Client<HttpsConnector<HttpConnector>, Body>;
 
 pub(super) fn new_client(is_tls: bool) -> Result<HttpClient, PushError> {
-    // Fails if a provider was installed before; that one is used then.
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    #[expect(deprecated, reason = "the other provider is a large C library: see ADR 0013")]
+    let provider = rustls::crypto::ring::default_provider();
+    let builder = ClientConfig::builder_with_provider(provider.into());
+    let builder = builder.with_safe_default_protocol_versions().map_err(no_response)?;
     let verifying = if is_tls {
-        ClientConfig::builder().with_platform_verifier().map_err(no_response)?
+        builder.with_platform_verifier().map_err(no_response)?
     } else {
-        ClientConfig::builder().with_root_certificates(RootCertStore::empty())
+        builder.with_root_certificates(RootCertStore::empty())
     };
     let mut tls = verifying.with_no_client_auth();
     tls.alpn_protocols = vec![b"http/1.1".to_vec()];

@@ -12,7 +12,7 @@ use std::io;
 use std::time::{Duration, Instant};
 
 use phalanx_client::Client;
-use rand::Rng as _;
+use rand::RngExt as _;
 use rand::rngs::SmallRng;
 
 use super::{Fault, Nemesis};

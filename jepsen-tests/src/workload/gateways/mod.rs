@@ -8,7 +8,7 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use phalanx_client::Client;
-use rand::Rng as _;
+use rand::RngExt as _;
 
 use super::Clients;
 use crate::net::Gateway;

@@ -110,7 +110,7 @@ pub fn tables(summary: &Summary) -> String {
 /// Creates an empty Markdown table.
 pub(super) fn markdown_table() -> Table {
     let mut table = Table::new();
-    table.load_preset(ASCII_MARKDOWN).set_content_arrangement(ContentArrangement::Disabled);
+    table.load_style(ASCII_MARKDOWN).set_content_arrangement(ContentArrangement::Disabled);
     table
 }
 

@@ -67,7 +67,7 @@ fn decision_json((question, decision): (AccessQuestion, AccessDecision)) -> Deci
     let is_for_queues = question.action != AccessAction::Cluster;
     DecisionJson {
         action: name_of(question.action),
-        namespace: Some(question.namespace).filter(|_| is_for_queues),
+        namespace: is_for_queues.then_some(question.namespace),
         queue: Some(question.queue).filter(|queue| is_for_queues && !queue.is_empty()),
         allowed: decision.is_allowed,
         administrator: decision.is_administrator,

@@ -34,6 +34,7 @@ fn configured_port() -> Option<u16> {
 
 async fn unready_reason(port: u16) -> reqwest::Result<Option<String>> {
     // Fails if a provider was installed before; that one is used then.
+    #[expect(deprecated, reason = "the other provider is a large C library: see ADR 0013")]
     let _ = rustls::crypto::ring::default_provider().install_default();
     let client = reqwest::Client::builder()
         .no_proxy()

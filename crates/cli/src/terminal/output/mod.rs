@@ -8,7 +8,7 @@ use std::io;
 
 use clap::ValueEnum;
 use comfy_table::presets::UTF8_HORIZONTAL_ONLY;
-use comfy_table::{ContentArrangement, Table, TableComponent};
+use comfy_table::{ContentArrangement, LineStyle, Table};
 use phalanx_formats::escape::escape_line;
 pub use phalanx_formats::format::{duration, messages, millis, thousands};
 use serde::Serialize;
@@ -128,11 +128,7 @@ pub fn table(head: &[&str], rows: Vec<Vec<String>>) -> String {
 pub fn table_of_lists(head: &[&str], rows: Vec<Vec<Vec<String>>>) -> String {
     let mut table = Table::new();
     table
-        .load_preset(UTF8_HORIZONTAL_ONLY)
-        .remove_style(TableComponent::HorizontalLines)
-        .remove_style(TableComponent::MiddleIntersections)
-        .remove_style(TableComponent::LeftBorderIntersections)
-        .remove_style(TableComponent::RightBorderIntersections)
+        .load_style(UTF8_HORIZONTAL_ONLY.row_separator(LineStyle::none()))
         .set_content_arrangement(ContentArrangement::Disabled)
         .set_header(head.to_vec());
     // Escapes are wider than what they replace, so they are made before the columns are measured.

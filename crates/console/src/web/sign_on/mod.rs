@@ -15,7 +15,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
 use http::{HeaderValue, Request, Response, StatusCode, header};
-use maud::{Markup, html};
+use maud::{Html, html};
 use parking_lot::Mutex;
 use phalanx_gateway::{Callers, Credentials, Features, LogLimit, LoginError};
 use phalanx_oidc::login::{FlowError, LoginClient, LoginTokens, PendingLogin};
@@ -102,7 +102,7 @@ impl SignOnSessions {
 
     /// The sign-in button. It links to the configured address, because the cookie must be set on the origin
     /// that the browser returns to.
-    pub fn button(&self, next: &str) -> Markup {
+    pub fn button(&self, next: &str) -> Html {
         let address = format!("{}{}", self.console_url, Link::to(BEGIN_PAGE).with("next", next));
         html! { p { a.button.primary href=(address) { "Continue with single sign-on" } } }
     }

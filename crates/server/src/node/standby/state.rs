@@ -177,7 +177,7 @@ impl StandbyState {
                 digest: group.digest_before(next_index),
                 ..group.position()
             };
-            Some(position).filter(|_| !lag.has_diverged())
+            (!lag.has_diverged()).then_some(position)
         };
         self.all_replicas().iter().filter_map(position_of).collect()
     }

@@ -143,7 +143,7 @@ impl<T: Default, M: Default, S: Storage<T>> Chunk<T, M, S> {
         let live = self.live;
         let slots = self.slots.unpacked(self.present);
         slots.retain(|_| {
-            let bit = left & left.wrapping_neg();
+            let bit = left.isolate_lowest_one();
             left &= left.wrapping_sub(1);
             live & bit != 0
         });

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use phalanx_storage::Error;
 use phalanx_storage::checkpoint::{Engine as _, MemoryEngine, ReplicaCheckpoint, RowStream, STREAMS_MAX};
 use rand::rngs::SmallRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 
 use super::{all_rows, delete, fields, on_each_engine, put};
 

@@ -8,7 +8,7 @@ use super::rig::*;
 use phalanx_storage::disk::{Disk, SimDisk};
 use phalanx_storage::wal::{LogEntry, LogPosition, Wal};
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt as _, SeedableRng};
 use std::path::PathBuf;
 
 const GROUPS: [u64; 3] = [1, 2, 3];

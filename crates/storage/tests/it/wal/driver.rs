@@ -5,7 +5,7 @@ use super::rig::*;
 use phalanx_storage::Error;
 use phalanx_storage::wal::{LogEntry, Wal};
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt as _, SeedableRng};
 
 pub struct Driver {
     pub model: Model,

@@ -64,7 +64,6 @@ impl ImportReport {
     ///
     /// # Errors
     /// The cluster's feature level is too low, or a record could not be stored.
-    #[must_use]
     pub fn claim_link_queues<'a>(&'a self, client: &'a Client) -> BoxFuture<'a, Result<(), String>> {
         Box::pin(async move {
             let features = Features::read_or_assume(client).await.map_err(|error| error.to_string())?;

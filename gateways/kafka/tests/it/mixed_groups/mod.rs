@@ -8,7 +8,7 @@ use phalanx_client::{AppendBatch, Message};
 use phalanx_gateway_kafka::codec::ErrorCode;
 use phalanx_gateway_kafka::codec::messages::*;
 use rand::rngs::StdRng;
-use rand::{Rng as _, SeedableRng as _};
+use rand::{RngExt as _, SeedableRng as _};
 use tokio::time::sleep;
 
 use self::classic_consumer::{ClassicConsumer, PARTITIONS};

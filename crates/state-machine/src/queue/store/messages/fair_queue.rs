@@ -253,8 +253,7 @@ impl Queue {
     pub(in crate::queue) fn tenant_of(&self, payload: &Bytes, priority: i32) -> u64 {
         let header = self.settings().fair_by.as_str();
         // A message that does not decode counts as one without the header.
-        let attributes =
-            Some(payload).filter(|_| !header.is_empty()).and_then(|all| Attributes::of(all).ok());
+        let attributes = if header.is_empty() { None } else { Attributes::of(payload).ok() };
         let value = attributes.as_ref().and_then(|attributes| attributes.header(header));
         let value = value.map_or(0, |value| digest::bytes(value));
         digest::words(56, &[u64::from(priority.cast_unsigned()), value]).max(1)
