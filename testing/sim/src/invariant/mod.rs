@@ -37,6 +37,7 @@ mod reads;
 mod remembered_answers;
 mod schedules;
 mod sends_go_on;
+mod sequence_gap;
 pub mod time_of_day;
 mod time_within_term;
 mod unplanned_stops;

@@ -1,18 +1,22 @@
 //! Overflow: a queue that drops its oldest messages drops only those that newer ones push out, and never
 //! holds more than its limit.
 //!
-//! Sequences have no gaps. So they tell how many messages were stored after another one, whether their sends
-//! were answered or not.
+//! Apart from the skip of a fail-over, sequences have no gaps. So they tell how many messages were stored
+//! after another one, whether their sends were answered or not.
+//!
+//! The client has no stream. So the queue never waits for it (ADR 0099), and the limit has no exception.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Index;
+use super::sequence_gap::events_without_gap;
 use crate::history::{
     DROP_OLDEST_LENGTH_MAX, DROP_OLDEST_QUEUE, History, Outcome, ReceivedMessage, SingleClientEvent,
 };
 
 pub(super) fn check(history: &History, index: &Index) -> Result<(), String> {
-    let events = history.single_client_events(DROP_OLDEST_QUEUE);
+    let events = events_without_gap(history, index, DROP_OLDEST_QUEUE);
+    let events: Vec<_> = events.iter().collect();
     within_limit(&events)?;
     if index.drained { only_pushed_out(&events) } else { Ok(()) }
 }
@@ -113,7 +117,9 @@ fn in_flight(events: &[&SingleClientEvent]) -> Vec<BTreeSet<u64>> {
 #[cfg(test)]
 mod tests {
     use super::super::history_builder::HistoryBuilder;
+    use super::super::sequence_gap::SKIP_MIN;
     use super::*;
+    use crate::history::{CopyKind, EventKind};
 
     const NAME: &str = "newest-kept";
 
@@ -153,6 +159,25 @@ mod tests {
     }
 
     #[test]
+    fn sequences_that_a_copy_skips_take_no_room_and_excuse_no_drop() {
+        let (fifth, sixth) = (SKIP_MIN + 5, SKIP_MIN + 6);
+        let check = |fails_over, rest: &[u64], is_sound| {
+            let mut story = sent(4);
+            if fails_over {
+                story.add(EventKind::FailOver(CopyKind::Backup));
+            }
+            story.single_client_sent(DROP_OLDEST_QUEUE, fifth, fifth);
+            story.single_client_sent(DROP_OLDEST_QUEUE, sixth, sixth);
+            consume(&mut story, rest.iter().copied());
+            story.drained().check(NAME, is_sound);
+        };
+        check(true, &[3, 4, fifth, sixth], true);
+        check(true, &[4, fifth, sixth], false);
+        check(true, &[2, 3, 4, fifth, sixth], false);
+        check(false, &[3, 4, fifth, sixth], false);
+    }
+
+    #[test]
     fn a_message_in_hand_takes_the_room_of_another() {
         let history = |is_acked| {
             let mut story = sent(2);
@@ -174,7 +199,7 @@ mod tests {
     fn a_receive_without_an_answer_may_have_had_it_in_hand() {
         let mut story = sent(2);
         let mut known = story.clone();
-        story.add(crate::history::EventKind::SingleClient {
+        story.add(EventKind::SingleClient {
             queue: DROP_OLDEST_QUEUE,
             event: SingleClientEvent::Received { count_max: 3, end: Outcome::Unknown("no answer".into()) },
         });

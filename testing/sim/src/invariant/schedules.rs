@@ -1,16 +1,17 @@
 //! Schedules: each firing sends one message, none is left out and none is early, whichever node leads.
 //!
 //! The schedule fires every second and nobody else sends to its queue. So firings and seconds rise together,
-//! and the sequence of a message is the number of its firing. That does not hold when clocks are set:
-//! `phalanx-state-machine` has tests for it.
+//! and the sequence of a message, less the skip of a fail-over, is the number of its firing. That does not
+//! hold when clocks are set: `phalanx-state-machine` has tests for it.
 
 use std::collections::BTreeSet;
 
 use super::Index;
+use super::sequence_gap::events_without_gap;
 use crate::history::{History, Outcome, ReceivedMessage, SCHEDULED_QUEUE, ScheduleTotals, SingleClientEvent};
 
 pub(super) fn check(history: &History, index: &Index) -> Result<(), String> {
-    let events = history.single_client_events(SCHEDULED_QUEUE);
+    let events = events_without_gap(history, index, SCHEDULED_QUEUE);
     let counts: Vec<ScheduleTotals> = events
         .iter()
         .filter_map(
@@ -60,8 +61,9 @@ fn each_second(counts: &[ScheduleTotals]) -> Result<(), String> {
 #[cfg(test)]
 mod tests {
     use super::super::history_builder::HistoryBuilder;
+    use super::super::sequence_gap::SKIP_MIN;
     use super::*;
-    use crate::history::EventKind;
+    use crate::history::{CopyKind, EventKind};
 
     const NAME: &str = "one-message-per-firing";
 
@@ -89,6 +91,19 @@ mod tests {
         HistoryBuilder::new().counted(1, 11).counted(3, 12).check(NAME, false);
         HistoryBuilder::new().counted(1, 11).counted(2, 13).check(NAME, false);
         HistoryBuilder::new().counted(2, 12).counted(1, 11).check(NAME, false);
+    }
+
+    #[test]
+    fn a_copy_skips_sequences_but_no_firing() {
+        let history = |firing, sent_ms| {
+            let mut story = HistoryBuilder::new();
+            story.tick(1, 11_000).add(EventKind::FailOver(CopyKind::Standby));
+            story.tick(SKIP_MIN + firing, sent_ms).counted(firing, 10 + firing).drained();
+            story
+        };
+        history(2, 12_000).check(NAME, true);
+        history(2, 11_999).check(NAME, false);
+        history(3, 13_000).check(NAME, false);
     }
 
     #[test]
