@@ -110,7 +110,8 @@ impl Queue {
         let end = topic.messages.next_sequence();
         let Some(first) = copy.sequences().next() else { return end };
         if self.cursor().is_some() {
-            let is_whole_tail = first >= topic.kept_from() && copy.sequences().count() as u64 == end - first;
+            let is_whole_tail = first >= topic.kept_from()
+                && copy.sequences().count() as u64 == topic.published_count(first..end);
             if is_whole_tail && !topic.needs_matches_from(first) {
                 self.start_at(topic, first);
                 return first;

@@ -105,6 +105,14 @@ impl Queue {
         sequences.end.saturating_sub(sequences.start) - self.gaps().iter().map(skipped).sum::<u64>()
     }
 
+    /// How many of these offsets were given to records or markers.
+    pub(super) fn used_offset_count(&self, offsets: Range<Offset>) -> u64 {
+        let skipped = |gap: &GapRow| {
+            gap.offset_end.min(offsets.end).saturating_sub(gap.offset_start.max(offsets.start))
+        };
+        offsets.end.saturating_sub(offsets.start).saturating_sub(self.gaps().iter().map(skipped).sum())
+    }
+
     /// The end of the gap that has this sequence, or else the sequence itself.
     pub(super) fn past_gap(&self, sequence: Sequence) -> Sequence {
         let gap = self.gaps().iter().find(|gap| (gap.sequence_start..gap.sequence_end).contains(&sequence));

@@ -104,15 +104,14 @@ impl Queue {
         if settings.retain_ms == 0 {
             return u64::MAX;
         }
-        let share_ms = |first: u64, position: u64, end: u64| {
-            scale(settings.retain_ms / 2, position.saturating_sub(first), end.saturating_sub(first))
-        };
+        let share_ms = |passed: u64, all: u64| scale(settings.retain_ms / 2, passed, all);
         let bounds = self.log_bounds();
         let offset = self.messages.span_of(sequence).offset(sequence);
         let count_before = |end| self.published_count(retained.from..end);
+        let records_before = |end| self.used_offset_count(bounds.first_offset..end);
         // Some readers take a fixed time for each message, and others for each of its records.
-        let by_messages_ms = share_ms(0, count_before(sequence), count_before(self.messages.next_sequence()));
-        let by_records_ms = share_ms(bounds.first_offset, offset, bounds.end_offset);
+        let by_messages_ms = share_ms(count_before(sequence), count_before(self.messages.next_sequence()));
+        let by_records_ms = share_ms(records_before(offset), records_before(bounds.end_offset));
         let age_ms = now_ms.saturating_sub(self.retained_since(sequence, &slot));
         by_messages_ms.min(by_records_ms).saturating_sub(age_ms)
     }

@@ -2,11 +2,12 @@
 
 use phalanx_levels::Feature;
 use phalanx_state_machine::command::{
-    CommandKind, Marker, PutQueue, QueueSettings, Replay, Seek, Send, Tick, TopicPosition, TopicPositionKind,
+    Backlog, CommandKind, Marker, PutQueue, QueueSettings, Replay, Seek, Send, Tick, TopicPosition,
+    TopicPositionKind,
 };
 use phalanx_state_machine::history_gap::HistoryGap;
 use phalanx_state_machine::invariants;
-use phalanx_state_machine::limits::REPLAY_MESSAGES_MAX;
+use phalanx_state_machine::limits::{BYTES_MAX, LENGTH_MAX, REPLAY_MESSAGES_MAX};
 use phalanx_state_machine::promotion::Promotion;
 use phalanx_state_machine::reply::Reply;
 use phalanx_state_machine::restore::Translator;
@@ -84,6 +85,36 @@ fn a_seek_across_gaps_counts_only_the_messages() {
         assert_eq!(ready_count(&driver), 3);
     }
     checked_rows(&mut driver);
+}
+
+#[test]
+fn a_backlog_that_is_the_whole_log_leaves_its_subscription_a_cursor_across_gaps() {
+    let digest_after = |kind| {
+        let mut driver = with_two_gaps(retained());
+        driver.one(put_subscription(SUBSCRIPTION, TOPIC));
+        driver
+            .one(CommandKind::Seek(Seek { uid: SUBSCRIPTION, position: TopicPosition { kind: Some(kind) } }));
+        assert_eq!(ready_count(&driver), 3);
+        driver.machine.digest()
+    };
+    let backlog = Backlog { subscription: SUBSCRIPTION, with_settled: true, ..Backlog::default() };
+    assert_eq!(
+        digest_after(TopicPositionKind::Backlog(backlog)),
+        digest_after(TopicPositionKind::Earliest(true))
+    );
+}
+
+#[test]
+fn skipped_offsets_are_no_records_that_a_slow_reader_has_passed() {
+    let unlimited = QueueSettings { retain_bytes: BYTES_MAX, length_max: LENGTH_MAX, ..retained() };
+    let mut driver = with_topic(QueueSettings { retain_ms: 200_000, ..unlimited });
+    append(&mut driver, batch(&[1])).unwrap();
+    go_back(&mut driver);
+    append(&mut driver, batch(&[9])).unwrap();
+    let log = driver.machine.log_view(TOPIC).unwrap();
+    let second = log.fetch(1, u64::MAX).0[0].sequence;
+    // One record of ten is passed, which earns a tenth of half the retention time.
+    assert_eq!(log.retention_slack_ms(second, 0), 10_000);
 }
 
 #[test]
