@@ -3,7 +3,7 @@
 mod discards;
 mod words;
 
-use phalanx_client::{Admin, Books, BooksQuery, Error};
+use phalanx_client::{Admin, Books, BooksQuery, Error, LogBounds};
 use phalanx_gateway::PART_MARK;
 use phalanx_gateway::publish::UNROUTED_TOPIC;
 use phalanx_objects::{Object, Section, Stored};
@@ -16,6 +16,15 @@ const ROWS_MAX: u32 = 1_000;
 /// Maximum number of names in one call. The remaining rows are reserved for deleted predecessors with the
 /// same names.
 const NAMES_MAX: usize = 250;
+/// The fewest offsets that a restore or a promotion skips.
+const SKIPPED_OFFSETS_MIN: u64 = 1 << 30;
+
+/// The number of records in a log that is not compacted, by its offsets. `None` if there are so many that
+/// some may have been skipped. Only [`Books::here`] can tell then.
+#[must_use]
+pub fn records_by_offsets(bounds: LogBounds) -> Option<u64> {
+    Some(bounds.end_offset.saturating_sub(bounds.first_offset)).filter(|count| *count < SKIPPED_OFFSETS_MIN)
+}
 
 /// The books of something that users know by one name. It may be stored in several parts, and may have been
 /// deleted.

@@ -1,5 +1,6 @@
 //! Shows a Kafka topic as one object with its partitions. Native topics are listed as such, not here.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use phalanx_client::{AccessAction, LogBounds, TopicInfo};
@@ -7,6 +8,7 @@ use phalanx_formats::format::millis;
 use phalanx_gateway::objects::{
     Action, Detail, Field, Inputs, Object, ObjectError, ObjectId, Outcome, Page, Query, Stored, Table, Value,
 };
+use phalanx_operator::books::records_by_offsets;
 use tokio::time::{Instant, sleep};
 
 use super::rates::{ProduceRates, SPAN_MIN};
@@ -25,6 +27,8 @@ struct TopicFigures {
     bounds: TopicBounds,
     /// The info of each partition, if it could be read.
     infos: Vec<Option<TopicInfo>>,
+    /// The records of each partition by its books, if its offsets cannot tell.
+    booked_records: Vec<Option<u64>>,
     records_per_second: Option<f64>,
 }
 
@@ -177,11 +181,22 @@ impl TopicFigures {
             TopicBounds::read(&session.client, topics, deadline),
             read_partitions(topics, deadline, read_info),
         );
-        bounds
-            .into_iter()
-            .zip(infos)
-            .map(|(bounds, infos)| Self { bounds, infos, records_per_second: None })
-            .collect()
+        let unclear: &HashSet<String> = &bounds
+            .iter()
+            .flat_map(|one| one.topic.log_names().zip(&one.partitions))
+            .filter_map(|(log, bounds)| records_by_offsets((*bounds)?).is_none().then_some(log))
+            .collect();
+        let read_books = |log: String| async move {
+            Some(session.client.admin().books(unclear.get(&log)?).await.ok()?.here)
+        };
+        let booked = read_partitions(topics, deadline, read_books).await;
+        let figures = |((bounds, infos), booked_records)| Self {
+            bounds,
+            infos,
+            booked_records,
+            records_per_second: None,
+        };
+        bounds.into_iter().zip(infos).zip(booked).map(figures).collect()
     }
 
     fn records_in(&self, partition: usize) -> Option<u64> {
@@ -191,7 +206,7 @@ impl TopicFigures {
         if topic.is_compacted && !topic.configs.is_compacted_late() {
             return self.infos[partition].as_ref().map(|info| info.stored);
         }
-        self.bounds.partitions[partition].map(|bounds| bounds.end_offset.saturating_sub(bounds.first_offset))
+        records_by_offsets(self.bounds.partitions[partition]?).or(self.booked_records[partition])
     }
 
     fn record_count(&self) -> Option<u64> {

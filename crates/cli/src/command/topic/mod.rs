@@ -14,6 +14,7 @@ mod subscription;
 use phalanx_client::{Client, Extended, QueueSettings, Topic, TopicInfo, TopicSettings};
 use phalanx_formats::settings::settings_of;
 use phalanx_gateway::objects::{Section, Stored};
+use phalanx_operator::books::records_by_offsets;
 use serde::Serialize;
 
 use crate::annotations::{self, DeclaredAnnotations};
@@ -127,8 +128,10 @@ async fn describe(client: &Client, name: &str, output: OutputFormat) -> Outcome 
             // A message of a partition may be a batch. In a compacted one, offsets have gaps instead.
             let mut records = None;
             if !found.topic.settings.compact && read_log::partition_number(&admin, name).await.is_some() {
-                let bounds = client.log(name).bounds().await?;
-                records = Some(bounds.end_offset.saturating_sub(bounds.first_offset));
+                records = match records_by_offsets(client.log(name).bounds().await?) {
+                    None => admin.books(name).await.ok().map(|books| books.here),
+                    count => count,
+                };
             }
             let subscriptions = subscriptions_of(&admin, name).await?;
             let holders = holders_among(client, &subscriptions).await;

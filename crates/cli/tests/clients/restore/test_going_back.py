@@ -133,6 +133,10 @@ def test_a_kafka_consumer_at_a_lost_offset_skips_no_new_record(holders, topic, p
     consumer = kafka.consumers[topic]
     consumer.resume(consumer.assignment())
     assert kafka.read_until(consumer, new[-1]) == new
+    # The offsets that were skipped do not count as records.
+    count = len(new) + (10 if topic == "kafka-old" else 0)
+    assert kafka.nodes.ask("topic", "info", topic)["fields"]["records"] == count
+    assert kafka.nodes.ask("topic", "info", f"{topic}~{partition}")["records"] == count
 
 
 @pytest.mark.parametrize("protocol", KafkaGroups.protocols)
