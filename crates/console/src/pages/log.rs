@@ -11,7 +11,7 @@ use super::message::{self, ShownMessage};
 use crate::html::batch::body_excerpt;
 use crate::html::text::{excerpt, thousands, time};
 use crate::html::widgets::{button, card, columns, empty, hidden_fields, pager, table};
-use crate::web::error::{PageError, PageResult};
+use crate::web::error::PageResult;
 use crate::web::link::Link;
 use crate::web::request::PageRequest;
 
@@ -33,9 +33,23 @@ pub fn search_of(request: &PageRequest) -> LogSearch {
     }
 }
 
-/// A search begins with the oldest entry. Without one, people look for the newest.
-pub fn default_start(topic: &InspectedTopic, search: &LogSearch) -> u64 {
-    if *search == LogSearch::default() { topic.positions.end.saturating_sub(ROWS_PER_PAGE as u64) } else { 0 }
+/// Reads a page, and returns it with its start. Unless `from` is given, a search begins with the oldest entry.
+/// Without a search, people look for the newest.
+pub async fn read_page(
+    topic: &InspectedTopic,
+    search: &LogSearch,
+    from: Option<u64>,
+    deadline: Instant,
+) -> PageResult<(u64, LogSearchPage)> {
+    let from = from.or((*search != LogSearch::default()).then_some(0));
+    let start = from.unwrap_or(topic.positions.end.saturating_sub(ROWS_PER_PAGE as u64));
+    let page = topic.search(search, start, ROWS_PER_PAGE, deadline).await?;
+    if from.is_some() || !page.entries.is_empty() {
+        return Ok((start, page));
+    }
+    // The log may end with positions that a restore has skipped.
+    let start = topic.page_before(topic.positions.end, ROWS_PER_PAGE as u64).await?;
+    Ok((start, topic.search(search, start, ROWS_PER_PAGE, deadline).await?))
 }
 
 /// The page of a topic with the search of this request, from a position on.
@@ -58,8 +72,7 @@ pub async fn read_entry(topic: &InspectedTopic, position: u64) -> PageResult<Log
 pub async fn section(request: &PageRequest) -> PageResult<Html> {
     let topic = inspect(request, request.name()).await?;
     let search = search_of(request);
-    let from = request.params.number("from")?.unwrap_or_else(|| default_start(&topic, &search));
-    let page = topic.search(&search, from, ROWS_PER_PAGE, Instant::now() + SEARCH_TIME_MAX).await;
+    let list = Box::pin(read_list(request, &topic, &search, request.params.number("from")?)).await;
     let panel = match request.params.number("open")? {
         Some(position) => read_entry(&topic, position).await.and_then(|entry| panel(request, &topic, &entry)),
         None => Ok(html! {}),
@@ -67,10 +80,7 @@ pub async fn section(request: &PageRequest) -> PageResult<Html> {
     Ok(html! {
         (search_form(request, &request.link_to("topic", request.name())))
         div.split {
-            @match page {
-                Ok(page) => (list(request, &topic, from, &page)),
-                Err(error) => (PageError::from(error).banner()),
-            }
+            (list.unwrap_or_else(|error| error.banner()))
             (panel.unwrap_or_else(|error| error.banner()))
         }
     })
@@ -137,7 +147,27 @@ fn panel(request: &PageRequest, topic: &InspectedTopic, entry: &LogEntry) -> Pag
     message::render(request, &shown)
 }
 
-fn list(request: &PageRequest, topic: &InspectedTopic, from: u64, page: &LogSearchPage) -> Html {
+async fn read_list(
+    request: &PageRequest,
+    topic: &InspectedTopic,
+    search: &LogSearch,
+    from: Option<u64>,
+) -> PageResult<Html> {
+    let (from, page) = read_page(topic, search, from, Instant::now() + SEARCH_TIME_MAX).await?;
+    let mut previous = None;
+    if from > topic.positions.start && *search == LogSearch::default() {
+        previous = Some(topic.page_before(from, ROWS_PER_PAGE as u64).await?);
+    }
+    Ok(list(request, topic, from, previous, &page))
+}
+
+fn list(
+    request: &PageRequest,
+    topic: &InspectedTopic,
+    from: u64,
+    previous: Option<u64>,
+    page: &LogSearchPage,
+) -> Html {
     let at = |from| link(request, request.name(), from);
     let is_search = search_of(request) != LogSearch::default();
     let open = request.params.number("open").ok().flatten();
@@ -147,7 +177,6 @@ fn list(request: &PageRequest, topic: &InspectedTopic, from: u64, page: &LogSear
         }
     };
     let has_earlier = from > topic.positions.start;
-    let previous = (has_earlier && !is_search).then(|| at(from.saturating_sub(ROWS_PER_PAGE as u64)));
     let nothing = match (is_search, page.next) {
         (true, Some(_)) => "Nothing was found so far. Next searches on.",
         (true, None) => "Nothing fits.",
@@ -160,7 +189,7 @@ fn list(request: &PageRequest, topic: &InspectedTopic, from: u64, page: &LogSear
         @if page.entries.is_empty() { (empty(nothing, None)) }
         @else { (table("Log", "messages", headings(topic.has_offsets), rows)) }
         @if has_earlier || page.next.is_some() {
-            (pager(html! { a href=(at(0)) { "To the beginning" } }, previous, page.next.map(at)))
+            (pager(html! { a href=(at(0)) { "To the beginning" } }, previous.map(at), page.next.map(at)))
         }
     };
     let found = html! {

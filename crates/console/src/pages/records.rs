@@ -71,7 +71,7 @@ async fn search_one(request: &PageRequest, name: String, deadline: Instant) -> P
     }
     let topic = log::inspect(request, &name).await?;
     let search = log::search_of(request);
-    let page = topic.search(&search, log::default_start(&topic, &search), ROWS_PER_PAGE, deadline).await?;
+    let (_, page) = Box::pin(log::read_page(&topic, &search, None, deadline)).await?;
     let rows = page.entries.iter().rev().map(|entry| {
         let cells = log::cells(request, &topic, entry, log::link(request, &name, entry.position));
         let row = html! { tr { @if let Some(partition) = topic.partition() { td { (partition) } } (cells) } };

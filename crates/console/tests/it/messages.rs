@@ -1,7 +1,7 @@
 //! Searching messages, and showing one.
 
 use http::StatusCode;
-use phalanx_client::{Message, QueueSettings};
+use phalanx_client::{Message, QueueSettings, TopicSettings};
 use phalanx_kafka_records::{BatchBuilder, CONTENT_TYPE, Record};
 
 use crate::visitor::{Visitor, until};
@@ -30,6 +30,20 @@ async fn a_search_says_how_much_it_looked_at_and_its_pages_have_each_match_once(
         assert_eq!(found, (1..=125).map(|n| n * 20).collect::<Vec<_>>());
     }
     assert_eq!(visitor.client.admin().queue_info("orders").await.unwrap().delivered_total, 0);
+}
+
+#[tokio::test]
+async fn the_previous_page_of_a_log_is_before_a_gap_however_long_that_is() {
+    let visitor = Visitor::start().await;
+    let (client, settings) = (&visitor.client, TopicSettings { compact: true, ..TopicSettings::default() });
+    client.admin().create_topic("prices", settings).await.unwrap();
+    let keys = (1..=1_000).map(|number| number.min(200).to_string());
+    client.send("prices", keys.map(|key| Message::new("price").group(key))).await.unwrap();
+    until(async || client.admin().topic_info("prices").await.unwrap().stored == 200).await;
+    let newest = visitor.get("topic?name=prices").await;
+    assert_eq!(newest.find("open=([0-9]+)"), ["1000"]);
+    let previous = visitor.get(&newest.find(r#"href="([^"]*)" rel="prev""#)[0]).await;
+    assert_eq!(previous.find("open=([0-9]+)").last().unwrap(), "199");
 }
 
 #[tokio::test]

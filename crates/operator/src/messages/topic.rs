@@ -241,6 +241,34 @@ impl InspectedTopic {
         Ok(page)
     }
 
+    /// Where a page of `count` positions begins that ends with the last entry before `position`. That entry
+    /// may be far back, because compaction leaves gaps, and a restore skips billions of positions.
+    ///
+    /// # Errors
+    /// The errors of reading a log.
+    pub async fn page_before(&self, position: u64, count: u64) -> Result<u64, Error> {
+        let near = position.saturating_sub(count);
+        if near <= self.positions.start || self.first_within(near..position).await?.is_some() {
+            return Ok(near);
+        }
+        let Some(first) = self.first_within(0..near).await? else { return Ok(self.positions.start) };
+        // A log can only be read forwards, so bisect for the position after the last entry.
+        let mut unknown = first + 1..near;
+        while !unknown.is_empty() {
+            let middle = unknown.start.midpoint(unknown.end);
+            match self.first_within(middle..unknown.end).await? {
+                Some(found) => unknown.start = found + 1,
+                None => unknown.end = middle,
+            }
+        }
+        Ok(unknown.start.saturating_sub(count))
+    }
+
+    async fn first_within(&self, positions: Range<u64>) -> Result<Option<u64>, Error> {
+        let page = Box::pin(self.search(&LogSearch::default(), positions.start, 1, Instant::now())).await?;
+        Ok(page.entries.first().map(|entry| entry.position).filter(|first| *first < positions.end))
+    }
+
     fn matches(&self, entry: &LogEntry, search: &LogSearch, filter: Option<&PropertyFilter>) -> bool {
         let message = &entry.message;
         let passes = |filter: &PropertyFilter| {
