@@ -22,7 +22,8 @@ use crate::group::Group;
 use crate::transport::wire;
 use crate::types::{LogId, Types, Vote};
 
-/// The time limit of one `Work` step. The sender's next entries wait meanwhile.
+/// How long one `Work` step loads rows, and how long it then applies entries. The sender's next entries wait
+/// meanwhile.
 const WORK_TIME: Duration = Duration::from_millis(100);
 /// Pause while entries are being applied, or none can be taken.
 const WORK_PAUSE: Duration = Duration::from_millis(2);
@@ -99,8 +100,8 @@ impl CopyReceiver {
         self.run(move |copy| Ok(copy.begin(applied))).await
     }
 
-    /// Loads, installs and applies the copy for up to [`WORK_TIME`]. Returns whether the replica has reached
-    /// the requested index.
+    /// Loads, installs and applies the copy for a short time. Returns whether the replica has reached the
+    /// requested index.
     async fn work(&mut self, work: v1::CopyWork) -> Result<bool, ReceiveError> {
         let until = Instant::now() + WORK_TIME;
         let follower = self.follower.clone();
@@ -115,20 +116,16 @@ impl CopyReceiver {
                     let received = self.run(move |copy| copy.take_loaded(work.committed)).await?;
                     install(&follower.group, follower.vote, received).await?;
                 }
-                (Work::ApplyEntries, Some(follower)) => {
-                    return self.apply_entries(follower, work, until).await;
-                }
+                (Work::ApplyEntries, Some(follower)) => return self.apply_entries(follower, work).await,
             }
         }
         Ok(false)
     }
 
-    async fn apply_entries(
-        &mut self,
-        follower: &Follower,
-        work: v1::CopyWork,
-        until: Instant,
-    ) -> Result<bool, ReceiveError> {
+    async fn apply_entries(&mut self, follower: &Follower, work: v1::CopyWork) -> Result<bool, ReceiveError> {
+        // The time counts from here. On a slow disk, the job that has found nothing left to load can take all
+        // of it, and then no step would ever append an entry.
+        let until = Instant::now() + WORK_TIME;
         loop {
             let applied = follower.applied().ok_or(ReceiveError::Order)?.index;
             if applied >= work.index_at_least {

@@ -39,11 +39,17 @@ pub const CLUSTER: Id128 = Id128 { hi: 1, lo: 2 };
 
 const NEWER_CALLS: [&str; 3] = ["/Replicate", "/PushCopy", "/FetchCopy"];
 
-struct Threads;
+struct Threads {
+    job_delay: Arc<Mutex<Duration>>,
+}
 
 impl Executor for Threads {
     fn blocking(&self, job: Box<dyn FnOnce() + std::marker::Send>) {
-        std::thread::spawn(job);
+        let delay = *self.job_delay.lock();
+        std::thread::spawn(move || {
+            std::thread::sleep(delay);
+            job();
+        });
     }
 }
 
@@ -98,6 +104,8 @@ pub struct Node {
     pub is_old: bool,
     /// The paths of the calls that it has got since its start.
     pub calls: Arc<Mutex<BTreeSet<String>>>,
+    /// How long each blocking job waits before it begins.
+    pub job_delay: Arc<Mutex<Duration>>,
     running: Option<Running>,
 }
 
@@ -159,6 +167,7 @@ impl Cluster {
                 fatal: Arc::default(),
                 is_old: false,
                 calls: Arc::default(),
+                job_delay: Arc::default(),
                 running: None,
             }
         };
@@ -217,7 +226,7 @@ impl Cluster {
             wal: Arc::clone(&wal),
             engine: Arc::clone(&node.engine),
             dialer: Arc::new(Tcp),
-            executor: Arc::new(Threads),
+            executor: Arc::new(Threads { job_delay: Arc::clone(&node.job_delay) }),
             sink: Arc::clone(&sink) as Arc<dyn EffectSink>,
             payload_budget: Arc::new(PayloadBudget::new(u64::MAX)),
             options,

@@ -142,6 +142,29 @@ fn a_copy_ends_although_more_is_written_meanwhile_than_the_log_holds() {
 }
 
 #[test]
+fn a_receiver_with_slow_jobs_applies_the_entries_that_only_its_copy_has() {
+    let mut cluster = Cluster::start(1, options());
+    let follower = leave_behind(&mut cluster, 16, &BODY);
+    let gate = boot_gated(&mut cluster, follower);
+    gate.wait_for_rows();
+    let leader = cluster.leader(1);
+    let copied = cluster.status(leader, 1).last_index;
+    cluster.send(1, 3, b"these travel with the copy");
+    // The sender compares the next rows after eight chunks, and then knows that the entries have arrived.
+    (0..10).for_each(|_| gate.pass_rows());
+    eventually("the log has lost the entry after the copy", || {
+        cluster.send(1, 1, b"");
+        cluster.checkpoint(leader, 1);
+        (cluster.status(leader, 1).purged > copied).then_some(())
+    });
+    // A job alone now takes longer than a step of the copy is meant to.
+    *cluster.node(follower).job_delay.lock() = Duration::from_millis(120);
+    gate.open_gate();
+    cluster.agree(1);
+    cluster.no_fatal();
+}
+
+#[test]
 fn a_copy_goes_on_where_it_was_after_a_broken_call_restarts_and_a_change_of_leader() {
     let mut cluster = Cluster::start(1, options());
     let follower = leave_behind(&mut cluster, 2 * MESSAGES, &BODY);
