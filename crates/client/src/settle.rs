@@ -37,6 +37,7 @@ pub(crate) enum Action {
     Extend { lease_ms: u64 },
     Release,
     ReleaseAfter { delay_ms: u64 },
+    ReleaseSeen { delay_ms: u64 },
     Defer,
     Park,
 }
@@ -49,6 +50,7 @@ impl Action {
             | Self::LateNack { .. }
             | Self::Release
             | Self::ReleaseAfter { .. }
+            | Self::ReleaseSeen { .. }
             | Self::Defer
             | Self::Park => SettleKind::Nack,
             Self::Reject => SettleKind::Reject,
@@ -75,6 +77,7 @@ impl Action {
             | Self::LateNack { .. }
             | Self::Release
             | Self::ReleaseAfter { .. }
+            | Self::ReleaseSeen { .. }
             | Self::Defer
             | Self::Park => v1::SettleResult::Nacked,
             Self::Reject => v1::SettleResult::Rejected,
@@ -106,7 +109,9 @@ impl Action {
             Self::Reject => (v1::SettleAction::Reject, 0, 0),
             Self::Extend { lease_ms } => (v1::SettleAction::Extend, 0, lease_ms),
             Self::Release => (v1::SettleAction::Release, 0, 0),
-            Self::ReleaseAfter { delay_ms } => (v1::SettleAction::Release, delay_ms, 0),
+            Self::ReleaseAfter { delay_ms } | Self::ReleaseSeen { delay_ms } => {
+                (v1::SettleAction::Release, delay_ms, 0)
+            }
             Self::Defer | Self::Park => (v1::SettleAction::Defer, 0, 0),
         };
         let late = match self {
@@ -123,6 +128,7 @@ impl Action {
             ack_order: if let Self::OrderedAck(order) = self { order.into() } else { 0 },
             end_reason: if let Self::Discard(reason) = self { reason.to_wire() } else { 0 },
             failed: self == Self::Park,
+            seen: matches!(self, Self::ReleaseSeen { .. }),
             late,
             ..v1::SettleItem::default()
         }
@@ -223,6 +229,15 @@ impl SettleItem {
     #[must_use]
     pub fn release_after(token: u64, delay: Duration) -> Self {
         Self { token, action: Action::ReleaseAfter { delay_ms: to_millis(delay) } }
+    }
+
+    /// Returns a message that the application has seen, like [`release_after`](Self::release_after).
+    ///
+    /// From feature level 11, it keeps its turn under `priority_burst` as after a nack, and its next delivery
+    /// counts as a redelivery in the queue's totals.
+    #[must_use]
+    pub fn release_seen(token: u64, delay: Duration) -> Self {
+        Self { token, action: Action::ReleaseSeen { delay_ms: to_millis(delay) } }
     }
 
     /// Parks the message until a consumer requests it by its sequence

@@ -303,4 +303,6 @@ features! {
     Redeclarations = 11,
     /// A queue can expire after less than a second.
     ShortExpiry = 11,
+    /// A release can say that its message was seen, which then goes first under `priority_burst`.
+    SeenReleases = 11,
 }

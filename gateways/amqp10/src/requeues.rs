@@ -1,5 +1,6 @@
 //! In a classic queue, a released delivery is an attempt, but RabbitMQ leaves it out of `delivery-count`. So
-//! a header says how many of the attempts were such requeues. Release 0.3.0 also wrote it in quorum queues.
+//! a header says how many of the attempts were such requeues. Below feature level 11, quorum queues have it
+//! too.
 
 use phalanx_client::headers::amqp10::REQUEUES;
 use phalanx_client::{HeaderChanges, Message};

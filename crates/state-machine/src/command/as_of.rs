@@ -145,6 +145,7 @@ fn item_as_of(item: &SettleItem, level: u32) -> Option<SettleItem> {
         GatewayOptions: late, reject_details;
         FailedParks: failed;
         GroupModes: ack_order;
+        SeenReleases: seen;
     });
     // Late nacks came after late acks, in the same field.
     if !Feature::ReceiverOptions.is_in(level) && item.late.is_some() && item.action() == SettleAction::Nack {

@@ -328,6 +328,9 @@ pub struct SettleItem {
     /// Defer: no consumer will ask for the message, so it is parked as failed.
     #[prost(bool, tag = "86")]
     pub failed: bool,
+    /// Release: the application has seen the message, so its next delivery is a redelivery.
+    #[prost(bool, tag = "87")]
+    pub seen: bool,
     /// Ack: what it does while an earlier message of its group is unsettled.
     #[prost(enumeration = "AckOrder", tag = "60")]
     pub ack_order: i32,

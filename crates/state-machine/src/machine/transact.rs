@@ -243,6 +243,7 @@ fn with_returns_last(settle: &Settle) -> Cow<'_, Settle> {
             tokens: vec![*token],
             delay_ms: item.delay_ms,
             header_changes: item.header_changes.clone(),
+            seen: item.seen,
             ..SettleItem::default()
         }));
     }

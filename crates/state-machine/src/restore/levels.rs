@@ -19,6 +19,7 @@ type UsesFeature = fn(Table, &Bytes) -> Result<bool, LoadError>;
 
 /// Each feature, and its name in an error.
 const FEATURES: &[(Feature, &str, UsesFeature)] = &[
+    (Feature::SeenReleases, "messages that were seen and released", has_seen_messages),
     (Feature::BacklogStates, "the timers of subscriptions' backlogs", has_timed_messages),
     (Feature::EffectivePriorities, "negative priorities", has_negative_priorities),
     (Feature::Redeclarations, "queues that were declared again", is_redeclared),
@@ -79,6 +80,11 @@ fn needs_ends_level(table: Table, value: &Bytes) -> Result<bool, LoadError> {
 
 fn has_timed_messages(table: Table, value: &Bytes) -> Result<bool, LoadError> {
     Ok(table == Table::Queue && decode::<QueueRow>(value, "queue row")?.timed_end != 0)
+}
+
+fn has_seen_messages(table: Table, value: &Bytes) -> Result<bool, LoadError> {
+    Ok(table == Table::PageStates
+        && decode::<PageStateRow>(value, "state row")?.messages.iter().any(|message| message.seen))
 }
 
 fn is_redeclared(table: Table, value: &Bytes) -> Result<bool, LoadError> {

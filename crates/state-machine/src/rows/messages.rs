@@ -137,6 +137,9 @@ pub struct MessageStateRow {
     /// Set if it is delayed only to let other messages pass.
     #[prost(message, optional, tag = "60")]
     pub yielded: Option<YieldRow>,
+    /// Whether a release has said that an application has seen it.
+    #[prost(bool, tag = "87")]
+    pub seen: bool,
 }
 
 /// What a queue or topic says of a delayed message. Stored.

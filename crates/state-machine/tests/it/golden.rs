@@ -26,6 +26,7 @@ mod priorities;
 mod promotion;
 mod room;
 mod rows;
+mod seen;
 mod shards;
 mod standalone;
 
@@ -112,6 +113,7 @@ fn golden_files_are_all_checked_by_some_test() {
     known.extend(ends::NAMES.map(str::to_owned));
     known.extend(forgetting::NAMES.map(str::to_owned));
     known.extend(lifetime::NAMES.map(str::to_owned));
+    known.extend(seen::NAMES.map(str::to_owned));
     known.extend(presence::NAMES.map(str::to_owned));
     known.extend(declarations::NAMES.map(str::to_owned));
     known.extend(forwarding::NAMES.map(str::to_owned));

@@ -10,7 +10,9 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use phalanx_client::{Client, Id, SettleItem};
+use phalanx_gateway::Features;
 use phalanx_gateway::deliver::outlast_outage;
+use phalanx_levels::Feature;
 use tokio::sync::Notify;
 
 use super::Action;
@@ -42,8 +44,16 @@ struct Lease {
     is_enlisted: bool,
     /// The client can give no other outcome: it has settled the delivery, or its link has ended.
     is_final: bool,
-    earlier_failures: u32,
-    earlier_retries: u32,
+    history: LeaseHistory,
+}
+
+/// What has happened to a message before its present delivery.
+#[derive(Clone, Copy)]
+pub(super) struct LeaseHistory {
+    pub(super) has_attempts: bool,
+    pub(super) failures: u32,
+    /// Its [`retries::count`].
+    pub(super) retries: u32,
 }
 
 impl Leases {
@@ -66,13 +76,20 @@ impl Leases {
     /// How long the message of this lease waits if it returns now. `None`: as its queue says.
     pub fn retry_delay(&self, token: u64, is_failure: bool) -> Option<Duration> {
         let delay_of = self.retry_delay.as_ref()?;
-        let earlier_failures = self.table.lock().by_token.get(&token)?.earlier_failures;
+        let earlier_failures = self.table.lock().by_token.get(&token)?.history.failures;
         delay_of(is_failure, earlier_failures)
     }
 
     /// The [`retries::count`] of the message of this lease.
     pub fn earlier_retries(&self, token: u64) -> u32 {
-        self.table.lock().by_token.get(&token).map_or(0, |lease| lease.earlier_retries)
+        self.table.lock().by_token.get(&token).map_or(0, |lease| lease.history.retries)
+    }
+
+    /// Whether the release of a quorum queue's message must count as an attempt. Without
+    /// [`Feature::SeenReleases`], a message goes before higher priorities only if it has one.
+    pub fn must_count_release(&self, token: u64, features: &Features) -> bool {
+        let is_first = || self.table.lock().by_token.get(&token).is_some_and(|one| !one.history.has_attempts);
+        !features.has(Feature::SeenReleases) && is_first() && self.retry_delay(token, false).is_none()
     }
 
     pub fn client(&self) -> &Client {
@@ -110,7 +127,7 @@ impl Leases {
     }
 
     /// Returns the messages that no transaction has.
-    pub async fn end_link(&self, action: Action, is_failure: bool) {
+    pub async fn end_link(&self, action: Action, is_failure: bool, features: &Features) {
         self.table.lock().has_link_ended = true;
         let mut tokens = Vec::new();
         for (token, lease) in &mut self.table.lock().by_token {
@@ -119,14 +136,15 @@ impl Leases {
         }
         // Only a quorum queue has a retry delay. As in RabbitMQ 4.3, only failures count towards its limit.
         let is_uncounted = action == Action::Requeue && !is_failure && self.retry_delay.is_some();
-        let (uncounted, others) = tokens.split_at(if is_uncounted { tokens.len() } else { 0 });
+        let (uncounted, others): (Vec<u64>, Vec<u64>) =
+            tokens.iter().partition(|token| is_uncounted && !self.must_count_release(**token, features));
         let without_count = |&token| UncountedReturn {
             token,
             delay: self.retry_delay(token, false).unwrap_or_default(),
             earlier_count: self.earlier_retries(token),
         };
         let uncounted: Vec<_> = uncounted.iter().map(without_count).collect();
-        let mut items = self.returns_of(others, action, is_failure);
+        let mut items = self.returns_of(&others, action, is_failure);
         items.extend(uncounted.iter().map(UncountedReturn::item));
         tokens.into_iter().for_each(|token| self.remove(token));
         Box::pin(retries::give_back(&self.client, &self.queue, self.consumer, &uncounted)).await;
@@ -140,11 +158,9 @@ impl Leases {
         }
     }
 
-    /// Each token comes with the number of failed deliveries of its message, and its [`retries::count`].
-    pub(super) fn insert(&self, tokens: impl Iterator<Item = (u64, u32, u32)>) {
-        let leases = tokens.map(|(token, earlier_failures, earlier_retries)| {
-            (token, Lease { is_enlisted: false, is_final: false, earlier_failures, earlier_retries })
-        });
+    pub(super) fn insert(&self, tokens: impl Iterator<Item = (u64, LeaseHistory)>) {
+        let leases =
+            tokens.map(|(token, history)| (token, Lease { is_enlisted: false, is_final: false, history }));
         self.table.lock().by_token.extend(leases);
     }
 

@@ -28,6 +28,8 @@ pub struct Settlement {
     pub action: Action,
     /// How long the message waits if it returns. 0: as its queue says.
     delay_ms: u32,
+    /// Whether it releases a message that the application has seen.
+    is_seen: bool,
     changes: Option<Box<Changes>>,
 }
 
@@ -85,7 +87,7 @@ impl Action {
 
 impl From<Action> for Settlement {
     fn from(action: Action) -> Self {
-        Self { action, delay_ms: 0, changes: None }
+        Self { action, delay_ms: 0, is_seen: false, changes: None }
     }
 }
 
@@ -100,11 +102,12 @@ impl Settlement {
         Self {
             action,
             delay_ms: 0,
+            is_seen: false,
             changes: (bytes > 0).then(|| Box::new(Changes { headers, details, bytes })),
         }
     }
 
-    /// Makes the settlement also increment the [`retries::count`] of the message.
+    /// Makes a release also increment the [`retries::count`] of the message, and keep its turn.
     pub fn with_retry(self, earlier_count: u32) -> Self {
         let (headers, bytes) = match self.changes {
             Some(changes) => (changes.headers, changes.bytes),
@@ -113,7 +116,14 @@ impl Settlement {
         let headers = retries::add_one(headers, earlier_count);
         let changes =
             Changes { headers, details: RejectDetails::new(""), bytes: bytes + size_of::<Changes>() };
-        Self { action: self.action, delay_ms: self.delay_ms, changes: Some(Box::new(changes)) }
+        Self { is_seen: true, changes: Some(Box::new(changes)), ..self }
+    }
+
+    /// The same settlement without its headers, which the queue has refused. A dead letter shows `cause`.
+    pub fn without_headers(&self, cause: String) -> Self {
+        let bytes = cause.len();
+        let changes = Changes { headers: HeaderChanges::new(), details: RejectDetails::new(cause), bytes };
+        Self { changes: Some(Box::new(changes)), ..*self }
     }
 
     /// Lets the message wait if it [returns](Action::returns).
@@ -136,6 +146,13 @@ impl Settlement {
         size_of::<(Id, Self)>() + self.changes.as_ref().map_or(0, |changes| changes.bytes)
     }
 
+    fn item(&self, token: u64) -> SettleItem {
+        if self.is_seen {
+            return SettleItem::release_seen(token, self.delay().unwrap_or_default());
+        }
+        self.action.item(token, self.delay())
+    }
+
     pub(crate) fn add_to(
         self,
         transaction: Transaction,
@@ -143,7 +160,7 @@ impl Settlement {
         consumer: Id,
         token: u64,
     ) -> Transaction {
-        let item = self.action.item(token, self.delay());
+        let item = self.item(token);
         match self.changes {
             None => transaction.settle_as(queue, consumer, item),
             Some(changes) if self.action == Action::DeadLetter => {
@@ -161,8 +178,7 @@ pub async fn settle_run(
     consumer: Id,
     run: &[(u64, &Settlement)],
 ) -> Result<Vec<SettleOutcome>, Error> {
-    let items: Vec<_> =
-        run.iter().map(|(token, settlement)| settlement.action.item(*token, settlement.delay())).collect();
+    let items: Vec<_> = run.iter().map(|(token, settlement)| settlement.item(*token)).collect();
     let [(token, Settlement { action, changes: Some(changes), .. })] = run else {
         return client.settle_as(queue, consumer, &items).await;
     };

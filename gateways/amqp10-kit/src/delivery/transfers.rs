@@ -10,6 +10,7 @@ use phalanx_gateway::deliver::{Feed, outlast_outage};
 use phalanx_gateway::metrics::IntCounter;
 use tokio::time::{Instant, sleep_until};
 
+use super::leases::LeaseHistory;
 use super::{Decline, Encoder, Leases, check_blocked, check_refusal};
 use crate::connection::Link;
 use crate::rabbitmq::retries;
@@ -128,7 +129,9 @@ impl<'a> Transfers<'a> {
             let written = unsent.drain(..count);
             if let Some(leases) = self.source.leases {
                 leases.insert(written.map(|one| {
-                    (one.token, self.source.encoder.failures(&one), retries::count(&one.message))
+                    let failures = self.source.encoder.failures(&one);
+                    let retries = retries::count(&one.message);
+                    (one.token, LeaseHistory { has_attempts: one.attempt > 1, failures, retries })
                 }));
             }
             if !matches!(result, Err(SendError::Full)) {

@@ -1,6 +1,6 @@
 //! The requeues that RabbitMQ 4.3 does not count towards the delivery limit (see its `rabbit_fifo.erl`).
 //!
-//! They are implemented as releases, which leave no trace in the queue. So a header counts them, and tells
+//! They are implemented as releases, which the queue does not count. So a header counts them, and tells
 //! the next consumer that the message was delivered before.
 
 use std::time::Duration;
@@ -27,7 +27,7 @@ pub struct UncountedReturn {
 impl UncountedReturn {
     /// The release without the header.
     pub fn item(&self) -> SettleItem {
-        SettleItem::release_after(self.token, self.delay)
+        SettleItem::release_seen(self.token, self.delay)
     }
 
     fn changes(&self) -> HeaderChanges {

@@ -169,7 +169,7 @@ async fn consume(
     } else {
         leases.on_failure()
     };
-    leases.end_link(action, !link.is_closed_by_peer()).await;
+    leases.end_link(action, !link.is_closed_by_peer(), &scope.state.features).await;
     if !leases.is_empty() && !scope.connection.ended.is_cancelled() {
         // A transaction keeps the rest, but for the client this consumer has gone.
         note_end(leases, Box::pin(feed.retire()).await);

@@ -77,8 +77,11 @@ impl<'a> LinkOutcomes<'a> {
 
     /// How a message returns that has not failed. As in RabbitMQ 4.3, that does not count towards the
     /// delivery limit of a quorum queue. A classic queue has no such limit.
-    fn on_release(&self) -> Action {
-        if self.requeues() && !self.queue.is_quorum { Action::Requeue } else { Action::Release }
+    fn on_release(&self, token: u64, outcome: Option<&DeliveryState>) -> Action {
+        let is_attempt = !self.queue.is_quorum
+            || (self.leases.must_count_release(token, &self.scope.state.features)
+                && outcome.and_then(delivery_time_ms).is_none());
+        if self.requeues() && is_attempt { Action::Requeue } else { Action::Release }
     }
 
     async fn settlement(
@@ -98,7 +101,7 @@ impl<'a> LinkOutcomes<'a> {
         }
         Ok(match outcome {
             Some(DeliveryState::Accepted) => Action::Complete.into(),
-            Some(DeliveryState::Released) => with_headers(self.on_release(), tag, None),
+            Some(DeliveryState::Released) => with_headers(self.on_release(tag.token, outcome), tag, None),
             Some(DeliveryState::Rejected(None)) => Action::DeadLetter.into(),
             Some(DeliveryState::Rejected(Some(error))) => {
                 let separator = if error.description.is_empty() { "" } else { ": " };
@@ -112,7 +115,8 @@ impl<'a> LinkOutcomes<'a> {
                 )
             }
             Some(DeliveryState::Modified { delivery_failed, undeliverable_here, message_annotations }) => {
-                let mut action = if *delivery_failed { Action::Abandon } else { self.on_release() };
+                let mut action =
+                    if *delivery_failed { Action::Abandon } else { self.on_release(tag.token, outcome) };
                 if *undeliverable_here && Box::pin(self.dead_letters_undeliverable()).await {
                     action = Action::DeadLetter;
                 } else if *undeliverable_here {
@@ -211,14 +215,7 @@ impl<'a> LinkOutcomes<'a> {
                     tracing::warn!(queue = self.queue.name, %error, silent, "annotations were refused");
                 }
                 let cause = format!("The annotations of its outcome were refused: {error}");
-                let bytes = cause.len();
-                let bare = Settlement::with_changes(
-                    settlement.action,
-                    HeaderChanges::new(),
-                    RejectDetails::new(cause),
-                    bytes,
-                )
-                .with_delay(settlement.delay());
+                let bare = settlement.without_headers(cause);
                 self.store_as_it_is(&[(*token, &bare)]).await
             }
             (stored, _) => stored,

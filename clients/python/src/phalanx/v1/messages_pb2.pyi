@@ -547,7 +547,7 @@ class TokenRange(_message.Message):
     def __init__(self, first: _Optional[int] = ..., last: _Optional[int] = ...) -> None: ...
 
 class SettleItem(_message.Message):
-    __slots__ = ("action", "tokens", "up_to", "delay_ms", "lease_ms", "late", "details", "headers", "failed", "ack_order", "end_reason")
+    __slots__ = ("action", "tokens", "up_to", "delay_ms", "lease_ms", "late", "details", "headers", "failed", "seen", "ack_order", "end_reason")
     ACTION_FIELD_NUMBER: _ClassVar[int]
     TOKENS_FIELD_NUMBER: _ClassVar[int]
     UP_TO_FIELD_NUMBER: _ClassVar[int]
@@ -557,6 +557,7 @@ class SettleItem(_message.Message):
     DETAILS_FIELD_NUMBER: _ClassVar[int]
     HEADERS_FIELD_NUMBER: _ClassVar[int]
     FAILED_FIELD_NUMBER: _ClassVar[int]
+    SEEN_FIELD_NUMBER: _ClassVar[int]
     ACK_ORDER_FIELD_NUMBER: _ClassVar[int]
     END_REASON_FIELD_NUMBER: _ClassVar[int]
     action: SettleAction
@@ -568,9 +569,10 @@ class SettleItem(_message.Message):
     details: RejectDetails
     headers: HeaderChanges
     failed: bool
+    seen: bool
     ack_order: AckOrder
     end_reason: EndReason
-    def __init__(self, action: _Optional[_Union[SettleAction, str]] = ..., tokens: _Optional[_Iterable[_Union[TokenRange, _Mapping]]] = ..., up_to: _Optional[int] = ..., delay_ms: _Optional[int] = ..., lease_ms: _Optional[int] = ..., late: _Optional[_Union[LateAck, _Mapping]] = ..., details: _Optional[_Union[RejectDetails, _Mapping]] = ..., headers: _Optional[_Union[HeaderChanges, _Mapping]] = ..., failed: bool = ..., ack_order: _Optional[_Union[AckOrder, str]] = ..., end_reason: _Optional[_Union[EndReason, str]] = ...) -> None: ...
+    def __init__(self, action: _Optional[_Union[SettleAction, str]] = ..., tokens: _Optional[_Iterable[_Union[TokenRange, _Mapping]]] = ..., up_to: _Optional[int] = ..., delay_ms: _Optional[int] = ..., lease_ms: _Optional[int] = ..., late: _Optional[_Union[LateAck, _Mapping]] = ..., details: _Optional[_Union[RejectDetails, _Mapping]] = ..., headers: _Optional[_Union[HeaderChanges, _Mapping]] = ..., failed: bool = ..., seen: bool = ..., ack_order: _Optional[_Union[AckOrder, str]] = ..., end_reason: _Optional[_Union[EndReason, str]] = ...) -> None: ...
 
 class HeaderChanges(_message.Message):
     __slots__ = ("set", "remove")

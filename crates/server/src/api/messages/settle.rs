@@ -205,6 +205,9 @@ fn item_from_proto(item: &v1::SettleItem) -> Result<SettleItem, Status> {
     if item.failed && action != SettleAction::Defer {
         return Err(status::invalid("items.failed", "is only for a defer"));
     }
+    if item.seen && action != SettleAction::Release {
+        return Err(status::invalid("items.seen", "is only for a release"));
+    }
     let is_plain_ack = action == SettleAction::Ack && item.late.is_none() && item.ack_order == 0;
     if item.end_reason != 0 && (!is_plain_ack || v1::EndReason::try_from(item.end_reason).is_err()) {
         return Err(status::invalid("items.end_reason", "must be known, and is only for a plain ack"));
@@ -223,6 +226,7 @@ fn item_from_proto(item: &v1::SettleItem) -> Result<SettleItem, Status> {
         lease_ms: item.lease_ms,
         group_state: None,
         failed: item.failed,
+        seen: item.seen,
         ack_order: item.ack_order,
         end_reason: item.end_reason,
         late: item.late.map(|late| LateAck { sequence: late.sequence, attempt: late.attempt }),

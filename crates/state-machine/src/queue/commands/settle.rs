@@ -290,10 +290,7 @@ impl Queue {
                 SettleResult::Nacked
             }
             SettleAction::Release => {
-                let may_wait = self.consumers.group_mode(run.first.consumer).keeps_leases();
-                let delay_ms = if may_wait { item.delay_ms.min(LEASE_MAX_MS) } else { 0 };
-                let until_ms = context.now_ms.saturating_add(delay_ms);
-                self.end_and_return(context, token, ReturnReason::ConsumerClosed, Some(until_ms));
+                self.release_lease(context, token, &run.first, item);
                 SettleResult::Nacked
             }
             SettleAction::Defer if item.failed => {
@@ -323,6 +320,23 @@ impl Queue {
             }
             SettleAction::Unspecified => SettleResult::LeaseOver,
         }
+    }
+
+    /// Returns a message without counting its delivery as an attempt.
+    fn release_lease(
+        &mut self,
+        context: &mut ApplyContext<'_>,
+        token: Token,
+        lease: &Lease,
+        item: &SettleItem,
+    ) {
+        if item.seen {
+            self.messages.mark_seen(lease.sequence);
+        }
+        let may_wait = self.consumers.group_mode(lease.consumer).keeps_leases();
+        let delay_ms = if may_wait { item.delay_ms.min(LEASE_MAX_MS) } else { 0 };
+        let until_ms = context.now_ms.saturating_add(delay_ms);
+        self.end_and_return(context, token, ReturnReason::ConsumerClosed, Some(until_ms));
     }
 
     #[inline]

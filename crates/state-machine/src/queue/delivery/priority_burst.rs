@@ -1,8 +1,9 @@
 //! `priority_burst`: keeps higher priorities from starving lower ones.
 //!
 //! After `priority_burst` messages have left by priority, the oldest message gets a turn, whatever its
-//! priority. Returned messages have already had their turn: they go first, and are not counted. A value of 2
-//! gives the order of RabbitMQ's quorum queues.
+//! priority. Returned messages have already had their turn: they go first, and are not counted. That holds
+//! for a released one only if its release says that it was seen. A value of 2 gives the order of RabbitMQ's
+//! quorum queues.
 
 use crate::ids::Sequence;
 use crate::queue::Queue;
@@ -41,18 +42,10 @@ impl Queue {
     fn burst_override(&self, highest: Rank) -> Option<Rank> {
         let heads = (self.messages.lowest_priority()..=highest.priority())
             .filter_map(|priority| self.messages.first_unreserved_of(priority));
-        let is_new = |rank: &Rank| !self.has_had_turn(rank.sequence());
+        let is_new =
+            |rank: &Rank| self.messages.get(rank.sequence()).is_none_or(|slot| !slot.was_delivered());
         let oldest = heads.min_by_key(|rank| (is_new(rank), rank.sequence()))?;
         (!is_new(&oldest) || self.priority_turn >= self.settings().priority_burst).then_some(oldest)
-    }
-
-    /// Whether a consumer has seen a waiting message. A release is no attempt, but one that changes headers
-    /// comes from a consumer that has. Replicas below feature level 11 ignore that, and have no declared
-    /// queues.
-    fn has_had_turn(&self, sequence: Sequence) -> bool {
-        self.messages.get(sequence).is_some_and(|slot| slot.attempts > 0)
-            || (self.definition.declared_traits().is_some()
-                && self.messages.header_changes(sequence).is_some())
     }
 
     /// Advances the burst counter by `count` messages that were delivered for the first time, or evicted

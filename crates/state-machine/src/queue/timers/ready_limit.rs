@@ -106,7 +106,7 @@ impl Queue {
             surplus = surplus.saturating_sub(1);
             let Some(slot) = self.messages.get(sequence) else { break };
             surplus_bytes = surplus_bytes.saturating_sub(slot.ready_bytes());
-            self.advance_priority_turn(u64::from(slot.attempts == 0));
+            self.advance_priority_turn(u64::from(!slot.was_delivered()));
             self.evict(sequence, context.now());
         }
         // The new head may fit a window that the old one did not.
@@ -138,7 +138,7 @@ impl Queue {
                     break;
                 }
                 let Some(head) = self.next_unreserved_through(arrived) else { break };
-                let is_new = self.messages.get(head.sequence()).is_some_and(|slot| slot.attempts == 0);
+                let is_new = self.messages.get(head.sequence()).is_some_and(|slot| !slot.was_delivered());
                 self.advance_priority_turn(u64::from(is_new));
                 self.evict(head.sequence(), now);
                 evicted += 1;

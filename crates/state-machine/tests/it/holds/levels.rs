@@ -72,3 +72,13 @@ fn a_backup_with_newer_rows_is_refused_below_their_level() {
         assert!(world.is_restored_at(10) && !world.is_restored_at(9), "change {number}");
     }
 }
+
+#[test]
+fn a_backup_with_a_seen_release_is_refused_below_its_level() {
+    let mut world = World::new(true, QueueSettings::default());
+    world.send(&[""]);
+    let token = world.receive(ANN)[0].token;
+    assert!(world.is_restored_at(10));
+    world.settle(ANN, SettleItem { seen: true, ..item(SettleAction::Release, token) }).unwrap();
+    assert!(world.is_restored_at(11) && !world.is_restored_at(10));
+}

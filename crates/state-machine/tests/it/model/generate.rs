@@ -474,6 +474,7 @@ fn settle_item(rng: &mut Rng, own: &[u64], tokens: (u64, u64)) -> SettleItem {
         reject_details: rng.chance(50).then(|| vec![rng.next() as u8].into()),
         ..Default::default()
     };
+    item.seen = item.reject_details.is_some();
     let single = |token| TokenRange { first: token, last: token };
     match rng.below(10) {
         0..5 if !own.is_empty() => item.tokens.push(single(*rng.pick(own))),

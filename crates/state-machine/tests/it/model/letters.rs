@@ -127,6 +127,7 @@ impl Queue {
                 payload: message.payload.clone(),
                 enqueued_ms: now_ms,
                 attempts: 0,
+                seen: false,
                 unproven: 0,
                 suspicion: 0,
                 reason: None,

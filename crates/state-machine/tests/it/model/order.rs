@@ -182,7 +182,7 @@ impl Queue {
         while self.has_ready_surplus() {
             let head = if has_groups { self.ready().next() } else { self.first_for_anybody() };
             let sequence = head.unwrap().sequence;
-            self.advance_priority_turn(head.unwrap().attempts == 0);
+            self.advance_priority_turn(head.unwrap().is_new());
             self.evict(self.messages.iter().position(|one| one.sequence == sequence).unwrap());
         }
     }
@@ -197,8 +197,8 @@ impl Queue {
         let head_of =
             |priority| offered().filter(|one| one.priority == priority).min_by_key(|one| one.rank());
         let oldest =
-            (0..=highest.priority).filter_map(head_of).min_by_key(|one| (one.attempts == 0, one.sequence))?;
-        let passes = oldest.attempts > 0 || self.priority_turn >= self.settings.priority_burst;
+            (0..=highest.priority).filter_map(head_of).min_by_key(|one| (one.is_new(), one.sequence))?;
+        let passes = !oldest.is_new() || self.priority_turn >= self.settings.priority_burst;
         Some(if passes { oldest } else { highest })
     }
 

@@ -76,6 +76,8 @@ pub struct Message {
     pub enqueued_ms: u64,
     /// Deliveries that were attempts, or may have been.
     pub attempts: u32,
+    /// A release has said that it was seen.
+    pub seen: bool,
     /// Of these, deliveries that do not count yet.
     pub unproven: u32,
     /// How often its consumer was lost since one settled it, up to 3.
@@ -99,6 +101,11 @@ pub struct Message {
 pub type PastAttempt = (Id128, u64, u64, ReturnReason);
 
 impl Message {
+    /// Whether its next delivery is no redelivery.
+    pub fn is_new(&self) -> bool {
+        self.attempts == 0 && !self.seen
+    }
+
     /// Of the messages that can be delivered, the one with the lowest rank is next.
     pub fn rank(&self) -> (Reverse<u32>, u64, Sequence) {
         (Reverse(self.priority), self.share.map_or(0, |turn| turn.round), self.sequence)
@@ -422,6 +429,7 @@ impl Queue {
             place.ok_or_else(|| format!("delivered sequence {} that is not there", delivery.sequence))?;
         self.begin_trial(now_ms, place, to);
         let message = &mut self.messages[place];
+        let is_new = message.is_new();
         message.attempts += 1;
         let suspect = message.suspicion > 0;
         let lease = Lease {
@@ -444,9 +452,9 @@ impl Queue {
         }
         self.close_round_gap(turn, priority, true);
         self.next_token += 1;
-        self.advance_priority_turn(delivery.attempt == 1);
+        self.advance_priority_turn(is_new);
         self.totals.delivered += 1;
-        self.totals.redelivered += u64::from(delivery.attempt > 1);
+        self.totals.redelivered += u64::from(!is_new);
         self.consumer_mut(to).last_token = Some(token);
         Ok(())
     }

@@ -186,6 +186,7 @@ impl Queue {
                 payload: message.payload.clone(),
                 enqueued_ms: now_ms,
                 attempts: 0,
+                seen: false,
                 unproven: 0,
                 suspicion: 0,
                 reason: None,

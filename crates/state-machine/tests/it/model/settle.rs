@@ -113,6 +113,7 @@ impl Queue {
             let is_parked = |one: &Message| one.sequence == sequence && one.state == MessageState::Parked;
             let Some(place) = self.messages.iter().position(is_parked) else { continue };
             (self.messages[place].state, self.messages[place].attempts) = (MessageState::Ready, 0);
+            self.messages[place].seen = false;
             if self.level >= LEVEL {
                 (self.messages[place].unproven, self.messages[place].suspicion) = (0, 0);
             }
@@ -266,6 +267,8 @@ impl Queue {
                 result
             }
             SettleAction::Nack | SettleAction::Release => {
+                self.messages[place].seen |=
+                    action == SettleAction::Release && item.seen && self.level >= LEVEL;
                 let (reason, delay_ms) = match item.delay_ms {
                     _ if action == SettleAction::Release => (ReturnReason::ConsumerClosed, 0),
                     0 => (ReturnReason::Nacked, self.backoff_ms(self.messages[place].attempts)),

@@ -1,6 +1,9 @@
 //! Priorities: of all messages that could be delivered the highest comes first. The order in a group stays.
 
-use phalanx_state_machine::command::{DeliveryOptions, NewMessage, QueueSettings, Send};
+use phalanx_levels::Feature;
+use phalanx_state_machine::command::{
+    DeliveryOptions, NewMessage, QueueSettings, Send, SettleAction, SettleItem, TokenRange,
+};
 use phalanx_state_machine::reply::Rejection;
 
 use super::scenario::{Scenario, grouped};
@@ -102,4 +105,24 @@ fn after_a_burst_by_priority_the_oldest_message_has_its_turn() {
     let held = queue.at(2).receive("ann", 1).expect(&["m1"]);
     queue.at(3).nack("ann", &held, 0);
     queue.at(4).attach("bob", 1, 9).expect(&["m1", "h3", "h4", "m2", "h5", "m3"]);
+}
+
+#[test]
+fn a_released_message_goes_first_without_using_a_turn_only_if_it_was_seen() {
+    let level = Feature::SeenReleases.level();
+    let unseen = ["h3", "h4", "m1", "m2"];
+    for (level, seen, order) in
+        [(level, true, ["m1", "h3", "h4", "m2"]), (level, false, unseen), (level - 1, true, unseen)]
+    {
+        let mut queue =
+            Scenario::at_level(level, QueueSettings { priority_burst: 2, ..QueueSettings::default() });
+        queue.at(0).send_as(with_priorities(&["m1", "m2", "1 h1", "1 h2", "1 h3", "1 h4"]));
+        let token = queue.at(1).receive("ann", 3).expect(&["h1", "h2", "m1"])[2];
+        let tokens = vec![TokenRange { first: token, last: token }];
+        let release =
+            SettleItem { action: SettleAction::Release.into(), tokens, seen, ..SettleItem::default() };
+        queue.at(2).settle_item("ann", release);
+        queue.restart();
+        queue.at(3).attach("bob", 1, 9).expect(&order);
+    }
 }

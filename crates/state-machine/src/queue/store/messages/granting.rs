@@ -90,11 +90,11 @@ impl Messages {
             let token = first_token + granted.len() as u64;
             slot.state = SlotState::Leased;
             slot.state_value = token;
+            redelivered += u64::from(slot.was_delivered());
             slot.attempts = slot.attempts.saturating_add(1);
             let mut lease = new.lease_on(sequence, slot, now_ms);
             let holder = consumers.add_lease(token, &mut lease);
             granted.push(lease);
-            redelivered += u64::from(slot.attempts > 1);
             if let Some(deliver) = &mut deliver {
                 let payload = if slot.spilled {
                     Payload::Spilled(slot.payload_bytes)

@@ -57,6 +57,11 @@ impl Messages {
         self.leases.set_flag(token, LeaseItem::DEAD_LETTER_AT_RECEIVE);
     }
 
+    /// Records that an application has seen a message, although its delivery will not count as an attempt.
+    pub(in crate::queue) fn mark_seen(&mut self, sequence: Sequence) {
+        self.table.change(sequence, |slot| slot.flags = slot.flags.with_seen(true));
+    }
+
     /// Resets the attempt count of a message. Unproven attempts and the current delivery still count.
     pub(in crate::queue) fn reset_attempts(&mut self, sequence: Sequence) {
         self.table.change(sequence, |slot| {

@@ -291,6 +291,7 @@ impl MessagesLoader {
         let change = |slot: &mut Slot| {
             slot.attempts = message.attempts;
             slot.losses = losses;
+            slot.flags = slot.flags.with_seen(message.seen);
             slot.delay(until);
             if message.parked {
                 slot.state = SlotState::Parked;

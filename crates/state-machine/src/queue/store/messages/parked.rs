@@ -175,6 +175,7 @@ impl Messages {
         }
         self.table.change(sequence, |slot| {
             slot.attempts = 0;
+            slot.flags = slot.flags.with_seen(false);
             slot.losses = if marks_redriven { slot.losses.redriven() } else { slot.losses };
         });
         self.table.expiries.forget(sequence, false);

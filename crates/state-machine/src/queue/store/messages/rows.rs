@@ -149,6 +149,7 @@ impl StateRows<'_> {
             due_ms: slot.due_ms(),
             by_wall_clock: slot.state == SlotState::DelayedByWallClock,
             overtaken: slot.is_overtaken(),
+            seen: slot.flags.is_seen(),
             expires_ms,
             parked: slot.state == SlotState::Parked,
             park_reason: slot.park_reason().into(),

@@ -46,8 +46,9 @@ impl SlotState {
     }
 }
 
-/// The priority and two flags of a message. The first byte has the flags and the low five bits of the
-/// priority. The second has only the high three bits, which share a byte with the state in a packed slot.
+/// The priority and three flags of a message. The first byte has two flags and the low five bits of the
+/// priority. The second has the high three bits and `SEEN`, which share a byte with the state in a packed
+/// slot.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct SlotFlags(u8, u8);
 
@@ -61,6 +62,8 @@ impl SlotFlags {
     const OVERTAKEN: u8 = 1 << 6;
     /// The message deletes its key. Only in a compacted topic.
     const TOMBSTONE: u8 = 1 << 7;
+    /// In the second byte: an application has seen the message, and released it.
+    const SEEN: u8 = 1 << 4;
 
     pub(super) fn new(priority: i32, is_tombstone: bool, is_overtaken: bool) -> Self {
         let tombstone = if is_tombstone { Self::TOMBSTONE } else { 0 };
@@ -78,8 +81,16 @@ impl SlotFlags {
         self.0 & Self::OVERTAKEN != 0
     }
 
+    pub(super) fn with_seen(self, is_seen: bool) -> Self {
+        Self(self.0, if is_seen { self.1 | Self::SEEN } else { self.1 & !Self::SEEN })
+    }
+
+    pub(super) fn is_seen(self) -> bool {
+        self.1 & Self::SEEN != 0
+    }
+
     pub(super) fn priority(self) -> i32 {
-        let magnitude = i32::from((self.0 & Self::PRIORITY) | self.1);
+        let magnitude = i32::from((self.0 & Self::PRIORITY) | (self.1 & Self::HIGH_PRIORITY));
         if self.0 & Self::NEGATIVE == 0 { magnitude } else { -magnitude }
     }
 }
@@ -169,8 +180,8 @@ impl Pack for Slot {
     #[inline]
     fn from_row([base_hash, enqueued_ms, sizes, small, group, next, prev, last]: Row) -> Self {
         let [flags, is_resident, state, losses] = (small as u32).to_le_bytes();
-        let flags = SlotFlags(flags, state & SlotFlags::HIGH_PRIORITY);
-        let state = state & !SlotFlags::HIGH_PRIORITY;
+        let flags = SlotFlags(flags, state & (SlotFlags::HIGH_PRIORITY | SlotFlags::SEEN));
+        let state = state & !flags.1;
         let is_ready = state == SlotState::Ready as u8;
         let envelope = if is_ready { last } else { sizes >> u32::BITS } as u32;
         Self {
@@ -276,7 +287,13 @@ impl Slot {
     pub(super) fn needs_state_row(&self) -> bool {
         let has_own_state =
             !matches!(self.state, SlotState::Ready | SlotState::Leased) || self.is_overtaken();
-        self.attempts != 0 || self.losses != LossRecord::default() || has_own_state
+        self.was_delivered() || self.losses != LossRecord::default() || has_own_state
+    }
+
+    /// Whether the next delivery is a redelivery. A release counts only if it says that the message was seen.
+    #[inline]
+    pub(in crate::queue) fn was_delivered(&self) -> bool {
+        self.attempts != 0 || self.flags.is_seen()
     }
 
     pub(in crate::queue) fn is_tombstone(&self) -> bool {
@@ -346,6 +363,8 @@ mod tests {
             let slot = Slot::from_row(Slot { flags, state: SlotState::Leaving, ..Slot::default() }.to_row());
             assert_eq!((slot.priority(), slot.flags, slot.state), (priority, flags, SlotState::Leaving));
             assert!(Slot::is_as_in_page(&slot.as_in_page().to_row()));
+            let seen = Slot::from_row(Slot { flags: flags.with_seen(true), ..slot }.to_row());
+            assert_eq!((seen.priority(), seen.was_delivered(), seen.state), (priority, true, slot.state));
         }
     }
 
