@@ -186,6 +186,25 @@ pub async fn node_call<A>(
     }
 }
 
+/// Like [`node_call`], but returns `None` if the peer's release lacks the call. There that would look like a
+/// broken connection.
+///
+/// # Errors
+/// As [`node_call`].
+pub(crate) async fn node_call_if_known<A>(
+    remote: &RemoteLeader,
+    deadline: Duration,
+    answer: impl Future<Output = Result<Response<A>, Status>>,
+) -> Result<Option<A>, Status> {
+    let if_known = async {
+        match answer.await {
+            Err(error) if unknown_call_error(remote, &error).is_some() => Ok(Response::new(None)),
+            answer => answer.map(|response| response.map(Some)),
+        }
+    };
+    node_call(remote, deadline, if_known).await
+}
+
 /// Forwards a bidirectional stream. The caller's frames are passed on as they arrive. Dropping the response
 /// stream also ends the peer's stream.
 ///
@@ -314,4 +333,24 @@ fn never_connected(error: &Status) -> bool {
         source = error.source();
     }
     false
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_call_that_an_older_peer_lacks_is_told_from_a_broken_connection() {
+        // Nothing is sent on it.
+        let channel =
+            Channel::from(tonic::transport::Endpoint::from_static("http://127.0.0.1:0").connect_lazy());
+        let shared_calls = Arc::new(SharedCalls::new(channel.clone()));
+        let remote = RemoteLeader { node: 2, channel, shared_calls, leadership: None, pace: Pace::default() };
+        let fail = |error| node_call_if_known::<()>(&remote, Duration::from_secs(60), async { Err(error) });
+        assert_eq!(fail(Status::unimplemented("")).await.unwrap(), None);
+        assert!(status::has_reason(
+            &fail(Status::unavailable("")).await.unwrap_err(),
+            Reason::PeerUnreachable
+        ));
+    }
 }

@@ -15,7 +15,7 @@ use phalanx_state_machine::command::{MoveMessages, QueueKind, Transaction};
 use phalanx_state_machine::ids::{QueueUid, RaftGroupId, TimestampMs};
 use phalanx_state_machine::limits::OUTBOX_PREFIX;
 use phalanx_state_machine::machine::{Machine, TransferRoute};
-use tonic::{Code, Status};
+use tonic::Status;
 
 use super::node_state::NodeState;
 use super::router::{self, Leader};
@@ -24,18 +24,34 @@ use crate::net::forward;
 use crate::replica::Replica;
 use crate::status::{self, Reason};
 
-/// Timeout of the check of a target's room, and of the wait for an outbox. The client retries after it.
+/// Timeout of the check of a target's room, and of the wait for an outbox, on a fast cluster. The client
+/// retries after it.
 const STEP_MAX: Duration = Duration::from_millis(400);
-/// Timeout of both steps on another shard.
+/// Timeout of both steps on another shard, on a fast cluster.
 const REMOTE_MAX: Duration = Duration::from_secs(1);
 /// Maximum number of entries in [`OutboxOrder`]. A forgotten one costs a call to each shard with an outbox.
 const CLEARED_COUNT_MAX: usize = 65_536;
 
-/// For a shard and a target, the id of the newest move to that shard after which the outboxes of the other
-/// shards have delivered what they had for the target. Moves run one at a time, so it covers the earlier
-/// ones.
+/// What this node has learned about moves. They run one at a time, so each entry covers the earlier ones.
 #[derive(Default)]
-pub(crate) struct OutboxOrder(Mutex<BTreeMap<(RaftGroupId, QueueUid), u64>>);
+pub(crate) struct OutboxOrder {
+    /// For a shard and a target, the id of the newest move to that shard after which the outboxes of the
+    /// other shards have delivered what they had for the target.
+    cleared: Mutex<BTreeMap<(RaftGroupId, QueueUid), u64>>,
+    /// For a shard, the id of the newest move about which it was asked, and its machine time at the first
+    /// such question.
+    asked: Mutex<BTreeMap<RaftGroupId, (u64, TimestampMs)>>,
+}
+
+/// The last messages that a wait on another shard includes. A retry must not wait for later ones, or it would
+/// never end while other queues keep that outbox busy.
+#[derive(Clone, Copy)]
+pub(crate) enum Through {
+    /// Those from before the move with this id.
+    Move(u64),
+    /// Those of this machine time of that shard.
+    Time(TimestampMs),
+}
 
 /// The outboxes that may still have earlier messages for the targets of a transaction.
 #[derive(Default)]
@@ -67,15 +83,17 @@ pub(crate) async fn wait_for_earlier(
     if !local.is_empty() && replica.group.read(Machine::term) < replica.group.leadership().borrow().term {
         dependencies::read_index(replica).await?;
     }
-    let elsewhere = remote.iter().map(|(group, routes)| wait_on_shard(state, *group, routes));
-    try_join(wait_until_delivered(state, replica, &local), try_join_all(elsewhere)).await?;
+    let elsewhere = remote
+        .iter()
+        .map(|(group, routes)| wait_on_shard(state, *group, routes, Through::Move(migration_id)));
+    try_join(wait_until_delivered(state, replica, &local, TimestampMs::MAX), try_join_all(elsewhere)).await?;
     for route in remote.values().flatten() {
         state.outbox_order.note_cleared(shard, route.target, migration_id);
     }
     Ok(())
 }
 
-/// Waits until the messages that are now on `routes` have arrived. Their outboxes are on the shard `group`.
+/// Waits until the earlier messages on `routes` have arrived. Their outboxes are on the shard `group`.
 ///
 /// # Errors
 /// The same as for [`wait_for_earlier`].
@@ -83,21 +101,29 @@ pub(crate) async fn wait_on_shard(
     state: &NodeState,
     group: RaftGroupId,
     routes: &[TransferRoute],
+    through: Through,
 ) -> Result<(), Status> {
     let to_proto = |route: &TransferRoute| OutboxRoute { outbox: route.source, target: route.target };
-    let request = AwaitOutboxRequest { group, routes: routes.iter().map(to_proto).collect() };
+    let (through_ms, migration_id) = match through {
+        Through::Move(id) => (0, id),
+        Through::Time(through_ms) => (through_ms, 0),
+    };
+    let request =
+        AwaitOutboxRequest { group, routes: routes.iter().map(to_proto).collect(), through_ms, migration_id };
     let ask = async {
         match router::find_leader_for_node(state, group).await? {
             Leader::Local(replica) => serve(state, &replica, request).await,
             Leader::Remote(remote) => {
-                forward::node_call(&remote, REMOTE_MAX, remote.client().await_outbox(request)).await.map(drop)
+                // A leader of an earlier release cannot tell, and must not stop the transactions of other
+                // shards.
+                forward::node_call_if_known(&remote, REMOTE_MAX, remote.client().await_outbox(request))
+                    .await
+                    .map(drop)
             }
         }
     };
-    match tokio::time::timeout(REMOTE_MAX, ask).await {
+    match tokio::time::timeout(state.groups.pace().allow(REMOTE_MAX), ask).await {
         Ok(Ok(())) => Ok(()),
-        // A leader of an earlier release cannot tell, and must not stop the transactions of other shards.
-        Ok(Err(error)) if error.code() == Code::Unimplemented => Ok(()),
         Ok(Err(error)) if status::has_reason(&error, Reason::QueueFull) => Err(error),
         // The client must not take the error for a leader hint about its own shard.
         _ => Err(status::unavailable(format!("the outbox of shard {group} may have earlier messages"))),
@@ -113,7 +139,14 @@ pub(crate) async fn serve(
     dependencies::read_index(replica).await?;
     let from_proto = |route: &OutboxRoute| TransferRoute { source: route.outbox, target: route.target };
     let routes: Vec<TransferRoute> = request.routes.iter().map(from_proto).collect();
-    wait_until_delivered(state, replica, &routes).await
+    let through_ms = match request {
+        AwaitOutboxRequest { migration_id: 0, through_ms: 0, .. } => TimestampMs::MAX,
+        AwaitOutboxRequest { migration_id: 0, through_ms, .. } => through_ms,
+        AwaitOutboxRequest { migration_id, .. } => {
+            state.outbox_order.first_asked_ms(replica.id(), migration_id, replica.group.read(Machine::now_ms))
+        }
+    };
+    wait_until_delivered(state, replica, &routes, through_ms).await
 }
 
 /// The next message of a route, if it has entered the outbox no later than `through_ms`.
@@ -128,28 +161,34 @@ pub(crate) fn first_waiting(
     (first.transfer_info.as_ref()?.left_ms <= through_ms).then(waiting)
 }
 
+/// Waits for the messages that are on `routes` now, and have entered their outbox no later than `through_ms`.
 async fn wait_until_delivered(
     state: &NodeState,
     replica: &Replica,
     routes: &[TransferRoute],
+    through_ms: TimestampMs,
 ) -> Result<(), Status> {
-    let (now_ms, wanted) = replica.group.read(|machine| {
-        let staged = routes.iter().filter_map(|route| first_waiting(machine, *route, u64::MAX)).collect();
-        (machine.now_ms(), machine.wanted_room(&Transaction { staged, ..Transaction::default() }))
+    let (through_ms, wanted) = replica.group.read(|machine| {
+        let staged = routes.iter().filter_map(|route| first_waiting(machine, *route, through_ms)).collect();
+        (
+            through_ms.min(machine.now_ms()),
+            machine.wanted_room(&Transaction { staged, ..Transaction::default() }),
+        )
     });
     if wanted.is_empty() {
         return Ok(());
     }
+    let pace = state.groups.pace();
     // Callers go on with other work when a target is full, but would retry a timeout until their deadline.
-    if let Err(error) = Box::pin(target_room::check(state, wanted, STEP_MAX)).await
+    if let Err(error) = Box::pin(target_room::check(state, wanted, pace.allow_link(STEP_MAX))).await
         && status::has_reason(&error, Reason::QueueFull)
     {
         return Err(error);
     }
     let delivered = replica.wait_until(|machine| {
-        routes.iter().all(|route| first_waiting(machine, *route, now_ms).is_none()).then_some(())
+        routes.iter().all(|route| first_waiting(machine, *route, through_ms).is_none()).then_some(())
     });
-    let delivered = tokio::time::timeout(STEP_MAX, delivered).await.ok().flatten();
+    let delivered = tokio::time::timeout(pace.allow(STEP_MAX), delivered).await.ok().flatten();
     delivered
         .ok_or_else(|| status::unavailable("the messages of an earlier commit have not reached their target"))
 }
@@ -169,7 +208,7 @@ impl OutboxOrder {
         // Colocated queues move together, so they have never needed an outbox.
         let may_be_elsewhere = |target| {
             catalog.root_of(target).is_none_or(|row| row.colocation_uid() != home.colocation_uid())
-                && self.0.lock().get(&(shard, target)).copied().unwrap_or(0) < migration_id
+                && self.cleared.lock().get(&(shard, target)).copied().unwrap_or(0) < migration_id
         };
         let mut earlier = EarlierWays { migration_id, ..EarlierWays::default() };
         for outbox in outboxes(catalog, &home.namespace) {
@@ -185,8 +224,18 @@ impl OutboxOrder {
         (!earlier.local.is_empty() || !earlier.remote.is_empty()).then_some(earlier)
     }
 
+    /// A machine time of `shard` after the move. It is the same for each retry.
+    fn first_asked_ms(&self, shard: RaftGroupId, migration_id: u64, now_ms: TimestampMs) -> TimestampMs {
+        let mut asked = self.asked.lock();
+        let newest = asked.entry(shard).or_default();
+        if newest.0 < migration_id {
+            *newest = (migration_id, now_ms);
+        }
+        newest.1
+    }
+
     fn note_cleared(&self, shard: RaftGroupId, target: QueueUid, migration_id: u64) {
-        let mut cleared = self.0.lock();
+        let mut cleared = self.cleared.lock();
         if cleared.len() >= CLEARED_COUNT_MAX {
             cleared.clear();
         }

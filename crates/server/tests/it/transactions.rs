@@ -235,10 +235,10 @@ async fn a_duplicate_rolls_back_on_any_shard_and_when_staged_but_a_retry_of_a_re
     cluster.stop_all().await;
 }
 
-/// Acknowledges a new message of `in`, and sends `bodies` to `out`.
-async fn pass_on(client: &Client, bodies: &[&str]) -> Result<(), Error> {
-    client.send("in", ["input"]).await.unwrap();
-    let input = client.receiver("in").receive(1, Duration::ZERO).await.unwrap().remove(0);
+/// Acknowledges a new message of `source`, and sends `bodies` to `out`.
+async fn pass_on(client: &Client, source: &str, bodies: &[&str]) -> Result<(), Error> {
+    client.send(source, ["input"]).await.unwrap();
+    let input = client.receiver(source).receive(1, Duration::ZERO).await.unwrap().remove(0);
     let messages = bodies.iter().map(|body| Message::new((*body).to_owned()));
     client.transaction().ack(input).send("out", messages).commit().await.map(drop)
 }
@@ -259,16 +259,16 @@ async fn transactions_keep_their_order_when_their_source_or_their_target_moves()
         }
         let (first, second) = ("1".repeat(1_000), "2".repeat(1_000));
         client.send("out", [first.clone()]).await.unwrap();
-        pass_on(&client, &[&second]).await.unwrap();
+        pass_on(&client, "in", &[&second]).await.unwrap();
         admin.move_queue(moved, shard).await.unwrap();
 
-        for early in [pass_on(&client, &["3"]).await, client.await_transactions("in", "out").await] {
+        for early in [pass_on(&client, "in", &["3"]).await, client.await_transactions("in", "out").await] {
             assert!(matches!(early, Err(Error::QueueFull { .. })), "{moved} to {shard}: {early:?}");
         }
         let taken = client.receiver("out").receive(1, Duration::ZERO).await.unwrap().remove(0);
         assert_eq!(*taken.body(), first);
         taken.ack().await.unwrap();
-        eventually("it is committed", async || pass_on(&client, &["3"]).await.ok()).await;
+        eventually("it is committed", async || pass_on(&client, "in", &["3"]).await.ok()).await;
         client.await_transactions("in", "out").await.unwrap();
         client.send("out", ["4"]).await.unwrap();
         assert_eq!(drain(&client, "out", 3).await, [second.as_str(), "3", "4"]);
@@ -276,5 +276,31 @@ async fn transactions_keep_their_order_when_their_source_or_their_target_moves()
             admin.delete_queue(name).await.unwrap();
         }
     }
+    cluster.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_queue_that_has_moved_does_not_wait_for_what_others_add_to_its_earlier_outbox() {
+    let mut cluster = TestCluster::started(3).await;
+    let client = client(&cluster).await;
+    let admin = client.admin();
+    // It has room for one large body and a small one.
+    let tight = QueueSettings { bytes_max: Some(1_500), body_bytes_max: Some(1_000), ..Default::default() };
+    let plain = QueueSettings::default;
+    for (name, settings, shard) in [("in", plain(), 1), ("other", plain(), 1), ("out", tight, 2)] {
+        admin.create_queue(name, settings).await.unwrap();
+        admin.move_queue(name, shard).await.unwrap();
+    }
+    let [first, second, later] = ["1", "2", "4"].map(|digit| digit.repeat(1_000));
+    client.send("out", [first]).await.unwrap();
+    pass_on(&client, "in", &[&second]).await.unwrap();
+    admin.move_queue("in", 2).await.unwrap();
+    let early = pass_on(&client, "in", &["3"]).await;
+    assert!(matches!(early, Err(Error::QueueFull { .. })), "{early:?}");
+
+    pass_on(&client, "other", &[&later]).await.unwrap();
+    client.receiver("out").receive(1, Duration::ZERO).await.unwrap().remove(0).ack().await.unwrap();
+    eventually("it is committed", async || pass_on(&client, "in", &["3"]).await.ok()).await;
+    assert_eq!(drain(&client, "out", 3).await, [second.as_str(), "3", &later]);
     cluster.stop_all().await;
 }

@@ -22,6 +22,7 @@ use crate::api::retry::time_left;
 use crate::replica::Replica;
 use crate::routing::catalog_reader::has_feature;
 use crate::routing::node_state::NodeState;
+use crate::routing::outbox_order::Through;
 use crate::routing::router::{self, LocalQueue};
 use crate::routing::{dependencies, outbox_order, target_room};
 use crate::{convert, status};
@@ -165,7 +166,8 @@ pub(super) async fn wait_again(
     // The transaction's queue has moved since the commit, and has left the outbox behind.
     if group != replica.id() {
         let routes: Vec<TransferRoute> = pending_routes(pending).collect();
-        if outbox_order::wait_on_shard(state, group, &routes).await.is_ok() {
+        let through = Through::Time(pending.committed_ms);
+        if outbox_order::wait_on_shard(state, group, &routes, through).await.is_ok() {
             return Ok(None);
         }
         // The client asks again at once.
