@@ -9,7 +9,14 @@ const SEE_DIFFERENCES: &str = "see [what differs](#what-differs)";
 
 pub(super) const TABLE: &[Keys] = &[
     Keys { names: &["message-ttl"], places: &[Queue, Policy], effect: Different(SEE_DIFFERENCES) },
-    Keys { names: &["expires"], places: &[Queue, Policy], effect: Different(SEE_DIFFERENCES) },
+    Keys {
+        names: &["expires"],
+        places: &[Queue, Policy],
+        effect: Different(
+            "see [what differs](#what-differs). It is at least one second for a queue that gets it below \
+             feature level 11",
+        ),
+    },
     Keys {
         names: &["max-length", "max-length-bytes"],
         places: &[Queue, Policy],
