@@ -62,11 +62,18 @@ class Connection(Wire):
         channel.call(spec.Channel.Open())
         return channel
 
+    def poll(self):
+        """Also waits for the rest of a message. A body of 16 MiB fills the socket's buffers many times."""
+        self.wait(lambda: not (self._readable.poll(0) or self._is_amid_message()))
+
     def close(self):
         with self.socket:
             self._control.call(spec.Connection.Close(200, "", 0, 0))
         for channel in self.channels.values():
             channel.ended_by = "closed"
+
+    def _is_amid_message(self):
+        return self._input or any(channel.missing_bytes != 0 for channel in self.channels.values())
 
     def _receive(self, data):
         self._input += data
@@ -82,6 +89,8 @@ class Channel:
     def __init__(self, connection, number, listener):
         self.connection = connection
         self.ended_by = None
+        #: What the present method still lacks of its body. `None`: its header has not arrived.
+        self.missing_bytes = 0
         self._number = number
         self._listener = listener
         self._replies = deque()
@@ -118,15 +127,15 @@ class Channel:
     def receive(self, received):
         if isinstance(received, frame.Method):
             self._method = received.method
-            self._missing_bytes = None if spec.has_content(received.method.INDEX) else 0
+            self.missing_bytes = None if spec.has_content(received.method.INDEX) else 0
         elif isinstance(received, frame.Header):
             self._method.properties = received.properties
             self._method.body = bytearray()
-            self._missing_bytes = received.body_size
+            self.missing_bytes = received.body_size
         else:
             self._method.body += received.fragment
-            self._missing_bytes -= len(received.fragment)
-        if self._missing_bytes == 0:
+            self.missing_bytes -= len(received.fragment)
+        if self.missing_bytes == 0:
             self._dispatch(self._method)
 
     def _dispatch(self, method):

@@ -62,6 +62,9 @@ class Host:
         for queue in [*EXPIRING, "dead"]:
             declare = Queue.Declare(queue=queue, passive=True)
             wait_until(f"{queue} is empty", lambda: not self._channel.call(declare).message_count)
+        # RabbitMQ counts ahead of a waiting letter, and a channel replies ahead of a waiting delivery.
+        for _ in range(2):
+            self._channel.call(declare)
 
     def keep_alive(self):
         """The connections of 0-9-1 have no heartbeats."""
