@@ -12,7 +12,7 @@ from .tools import ROOT, copy, files_below, run, write
 from .version import Version
 
 NAME = "phalanx-server"
-PROGRAMS = ("dpkg-deb", "dpkg-gencontrol", "dpkg-shlibdeps")
+PROGRAMS = ("dpkg-architecture", "dpkg-deb", "dpkg-gencontrol", "dpkg-shlibdeps")
 SOURCES = ROOT / "deploy/package/debian"
 
 
@@ -30,7 +30,9 @@ def build(payload: Payload, work: Path) -> Path:
         copy(SOURCES / script, tree / "DEBIAN" / script, 0o755)
     write(tree / "DEBIAN/conffiles", "/etc/phalanx/phalanx.toml\n")
     write(tree / "DEBIAN/md5sums", "".join(_md5_line(file, tree) for file in files_below(tree / "usr")))
-    run("dpkg-shlibdeps", tree / "usr/bin/phalanx", cwd=work)
+    # Debian's libraries come first: a compiler of another origin brings a libgcc that belongs to no package.
+    libraries = Path("/usr/lib", run("dpkg-architecture", "--query", "DEB_HOST_MULTIARCH"))
+    run("dpkg-shlibdeps", f"-l{libraries}", tree / "usr/bin/phalanx", cwd=work)
     run("dpkg-gencontrol", cwd=work)
 
     package = work / f"{NAME}_{payload.version}-1_{run('dpkg', '--print-architecture')}.deb"

@@ -25,13 +25,15 @@ def load_phalanx(state: State, binary: Path, name: str) -> None:
     """The binary and its libraries, started as the Dockerfile says. There is no shell."""
     dockerfile = (ROOT / "deploy/docker/Dockerfile").read_text()
     instructions = dict(re.findall(r"^([A-Z]+) (.*)", dockerfile, re.MULTILINE))
+    libraries = re.findall(r"/(\S+) \(", subprocess.check_output(["ldd", binary], text=True))
+    # The image has no ld.so.cache, and a compiler may keep its libgcc outside the loader's default folders.
+    folders = sorted({str(Path("/", library).parent) for library in libraries})
     configuration = {
         "User": instructions["USER"],
         "Entrypoint": json.loads(instructions["ENTRYPOINT"]),
         "Cmd": json.loads(instructions["CMD"]),
-        "Env": ["PATH=/usr/local/bin"],
+        "Env": ["PATH=/usr/local/bin", f"LD_LIBRARY_PATH={':'.join(folders)}"],
     }
-    libraries = re.findall(r"/(\S+) \(", subprocess.check_output(["ldd", binary], text=True))
     files = {library: Path("/", library) for library in libraries}
     files["etc/phalanx/phalanx.toml"] = ROOT / "deploy/docker/phalanx.toml"
     # The S3 client needs some CA, also for plain HTTP. The real image has the public ones.
