@@ -18,7 +18,7 @@ async def shown_topics(config):
         await pilot.pause()
         await app.workers.wait_for_complete()
         table = app.query_one(DataTable)
-        titles = [str(column.label) for column in table.columns.values()]
+        titles = [str(column.label).lower() for column in table.columns.values()]
         return [dict(zip(titles, table.get_row(key), strict=True)) for key in table.rows]
 
 
