@@ -20,6 +20,12 @@
         <type>pom</type>
         <scope>import</scope>
       </dependency>
+      <!-- Spring only loads its classes. This is the newest version that Maven could download. -->
+      <dependency>
+        <groupId>software.amazon.awssdk</groupId>
+        <artifactId>sns-message-manager</artifactId>
+        <version>2.47.4</version>
+      </dependency>
       <dependency>
         <groupId>org.springframework</groupId>
         <artifactId>spring-framework-bom</artifactId>
@@ -54,13 +60,6 @@
       <artifactId>spring-cloud-aws-sns</artifactId>
       <version>4.1.0</version>
       <scope>test</scope>
-      <exclusions>
-        <!-- Only HTTP endpoints need it, and no test has one. -->
-        <exclusion>
-          <groupId>software.amazon.awssdk</groupId>
-          <artifactId>sns-message-manager</artifactId>
-        </exclusion>
-      </exclusions>
     </dependency>
     <dependency>
       <groupId>com.amazonaws</groupId>
