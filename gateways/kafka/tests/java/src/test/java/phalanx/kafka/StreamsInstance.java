@@ -46,17 +46,23 @@ final class StreamsInstance {
 
         @Override
         public void commitTransaction() {
-            if (Files.exists(folder.resolve(GATE))) {
+            boolean isHeld = Files.exists(folder.resolve(GATE));
+            if (isHeld) {
                 try {
                     Files.writeString(folder.resolve(HOLDING), "");
                 } catch (IOException error) {
                     throw new UncheckedIOException(error);
                 }
             }
-            while (Files.exists(folder.resolve(GATE))) {
+            while (isHeld && Files.exists(folder.resolve(GATE))) {
                 LockSupport.parkNanos(10_000_000);
             }
             super.commitTransaction();
+            // The test kills the instance now. If it began another transaction first, that one would hide all
+            // later records from readers until its timeout, as it does in Apache Kafka.
+            while (isHeld) {
+                LockSupport.park();
+            }
         }
     }
 
