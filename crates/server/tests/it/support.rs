@@ -239,7 +239,17 @@ impl TestCluster {
 
     /// Starts one node. At the first start it waits for the others.
     pub fn start(&self, id: u64) -> impl Future<Output = Result<RunningNode, StartError>> + use<> {
-        Node::start(self.nodes[&id].config.clone(), self.platform(id))
+        let log_lock = self.nodes[&id].config.node.data_dir.join("wal/lock");
+        let starting = Node::start(self.nodes[&id].config.clone(), self.platform(id));
+        async move {
+            let started = starting.await;
+            if matches!(started, Err(StartError::Bootstrap(_))) {
+                // A refused node's process would end. Here its cancelled tasks hold the log a moment longer.
+                let is_free = async || std::fs::File::open(&log_lock).ok()?.try_lock().ok();
+                eventually("the refused node has released its log", is_free).await;
+            }
+            started
+        }
     }
 
     /// Starts some nodes concurrently and keeps them.
