@@ -70,7 +70,9 @@ def programs(nodejs, nodes):
     with contextlib.ExitStack() as stack:
         create(nodes.administration() if tls else plain_administration(nodes.gateway_addresses[1]))
         failover = Failover(nodes, f"{TOPIC}/python")
-        text = connection_string(failover.address, nodes.key if tls else ANY_KEY, tls)
+        # Node.js refuses an IP address as the name of a TLS server.
+        address = failover.address.replace("127.0.0.1", "localhost") if tls else failover.address
+        text = connection_string(address, nodes.key if tls else ANY_KEY, tls)
         trust = ["env", f"NODE_EXTRA_CA_CERTS={nodes.authority}"] if tls else []
         python = [sys.executable, HERE / "with_python.py"]
         node = [*trust, *nodejs, HERE / "with_node.js"]
