@@ -245,7 +245,8 @@ impl TestCluster {
             let started = starting.await;
             if matches!(started, Err(StartError::Bootstrap(_))) {
                 // A refused node's process would end. Here its cancelled tasks hold the log a moment longer.
-                let is_free = async || std::fs::File::open(&log_lock).ok()?.try_lock().ok();
+                let log_lock = std::fs::File::open(log_lock).expect("it has opened its log");
+                let is_free = move || std::future::ready(log_lock.try_lock().ok());
                 eventually("the refused node has released its log", is_free).await;
             }
             started
