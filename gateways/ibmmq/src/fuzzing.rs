@@ -22,7 +22,7 @@ pub fn user_properties(header: &str) -> bool {
         properties::parse(header, &mut read).map(|()| properties::show(&read))
     };
     let Ok(shown) = normalize(header) else { return false };
-    assert!(http::HeaderValue::from_str(&shown).is_ok());
+    assert!(http::HeaderValue::from_bytes(shown.as_bytes()).is_ok());
     assert_eq!(normalize(&shown), Ok(shown));
     true
 }

@@ -31,7 +31,7 @@ pub fn split_request(data: &[u8]) -> Option<(Parts, &[u8])> {
     let mut request = Request::builder().method(words.next()?).uri(words.next()?);
     for header in lines {
         let (name, value) = header.split_once(": ")?;
-        request = request.header(name, value);
+        request = request.header(name, value.as_bytes());
     }
     Some((request.body(()).ok()?.into_parts().0, &data[end + 2..]))
 }

@@ -64,7 +64,8 @@ pub fn plain_text(status: StatusCode, text: &str) -> Response<Bytes> {
 
 pub fn redirect(address: &str) -> Response<Bytes> {
     let mut response = plain_text(StatusCode::SEE_OTHER, "");
-    let location = HeaderValue::try_from(address).unwrap_or(HeaderValue::from_static("overview"));
+    let location =
+        HeaderValue::from_bytes(address.as_bytes()).unwrap_or(HeaderValue::from_static("overview"));
     response.headers_mut().insert(LOCATION, location);
     response
 }

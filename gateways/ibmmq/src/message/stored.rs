@@ -98,13 +98,14 @@ impl StoredMessage {
         if let Some(id) = &self.correlation_id {
             response = response.header(CORRELATION_ID, ids::show(id, IdKind::Correlation, version));
         }
+        // Texts of users are passed as bytes, because `http` takes only ASCII from a string.
         if let Some(address) = &self.reply_to {
-            response = response.header(REPLY_TO, reply_queue(address, queue_manager));
+            response = response.header(REPLY_TO, reply_queue(address, queue_manager).into_bytes());
         }
         if version == Version::V3 {
             response = response.header(PRIORITY, self.priority);
             if !self.properties.is_empty() {
-                response = response.header(USER_PROPERTIES, properties::show(&self.properties));
+                response = response.header(USER_PROPERTIES, properties::show(&self.properties).into_bytes());
             }
         }
         // All other values are escaped.

@@ -73,7 +73,8 @@ fn add_metadata(headers: &mut HeaderMap, subscription: &str, message: &api::Pubs
         let lower = key.to_ascii_lowercase();
         let is_reserved = RESERVED_PREFIXES.iter().any(|prefix| lower.starts_with(prefix))
             || RESERVED_HEADERS.contains(&&*lower);
-        match HeaderName::try_from(key).ok().filter(|_| !is_reserved).zip(HeaderValue::try_from(value).ok()) {
+        let header_value = HeaderValue::from_bytes(value.as_bytes()).ok();
+        match HeaderName::try_from(key).ok().filter(|_| !is_reserved).zip(header_value) {
             Some((name, value)) => drop(metadata.append(name, value)),
             None => {
                 let pair = form_urlencoded::Serializer::new(String::new()).append_pair(key, value).finish();
@@ -100,5 +101,25 @@ fn add_metadata(headers: &mut HeaderMap, subscription: &str, message: &api::Pubs
 fn append(headers: &mut HeaderMap, name: &'static str, text: &str) {
     let escaped =
         |_| HeaderValue::try_from(form_urlencoded::byte_serialize(text.as_bytes()).collect::<String>());
-    headers.append(name, HeaderValue::try_from(text).or_else(escaped).expect("an escaped text is printable"));
+    let value = HeaderValue::from_bytes(text.as_bytes()).or_else(escaped);
+    headers.append(name, value.expect("an escaped text is printable"));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_attribute_and_an_ordering_key_beyond_ascii_stay_as_they_are() {
+        let message = api::PubsubMessage {
+            attributes: [("city".to_owned(), "Zürich".to_owned())].into(),
+            ordering_key: "Zürich".to_owned(),
+            ..Default::default()
+        };
+        let mut headers = HeaderMap::new();
+        add_metadata(&mut headers, "projects/p/subscriptions/s", &message, 0);
+        for name in ["city", "x-goog-pubsub-ordering-key"] {
+            assert_eq!(headers[name].as_bytes(), "Zürich".as_bytes(), "{name}");
+        }
+    }
 }

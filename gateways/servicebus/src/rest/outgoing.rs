@@ -53,7 +53,8 @@ pub(super) fn write(encoded: &Bytes) -> Result<(HeaderMap, Bytes), Error> {
 
 /// Leaves out what HTTP cannot carry, such as a name with a space.
 pub(super) fn add_header(headers: &mut HeaderMap, name: &str, value: &str) {
-    if let (Ok(name), Ok(value)) = (HeaderName::from_bytes(name.as_bytes()), HeaderValue::from_str(value)) {
+    let value = HeaderValue::from_bytes(value.as_bytes());
+    if let (Ok(name), Ok(value)) = (HeaderName::from_bytes(name.as_bytes()), value) {
         let _ = headers.try_append(name, value);
     }
 }
@@ -119,4 +120,16 @@ fn ascii(json: &Json) -> String {
         }
     }
     text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_value_beyond_ascii_is_not_left_out() {
+        let mut headers = HeaderMap::new();
+        add_header(&mut headers, "city", "Zürich");
+        assert_eq!(headers["city"].as_bytes(), "Zürich".as_bytes());
+    }
 }

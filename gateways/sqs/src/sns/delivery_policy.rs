@@ -123,7 +123,7 @@ impl DeliveryPolicy {
     }
 
     fn check(&self) -> Result<(), String> {
-        HeaderValue::from_str(self.content_type())
+        HeaderValue::from_bytes(self.content_type().as_bytes())
             .map_err(|_| "DeliveryPolicy: headerContentType is not valid")?;
         self.retry
             .as_ref()

@@ -40,7 +40,7 @@ impl Request {
 
     /// A value that HTTP does not allow is left out.
     pub(super) fn add_header(&mut self, name: &'static str, value: &str) {
-        if let Ok(value) = HeaderValue::from_str(value) {
+        if let Ok(value) = HeaderValue::from_bytes(value.as_bytes()) {
             self.headers.insert(name, value);
         }
     }
