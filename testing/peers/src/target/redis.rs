@@ -61,7 +61,9 @@ impl Redis {
 }
 
 async fn connection(client: &redis::Client) -> Result<MultiplexedConnection, Error> {
-    let config = AsyncConnectionConfig::new().set_response_timeout(RESPONSE_TIMEOUT);
+    // The default limit for connecting, one second, is too short beside a full load.
+    let config = AsyncConnectionConfig::new().set_connection_timeout(Some(RESPONSE_TIMEOUT));
+    let config = config.set_response_timeout(Some(RESPONSE_TIMEOUT));
     client.get_multiplexed_async_connection_with_config(&config).await.map_err(failed)
 }
 
