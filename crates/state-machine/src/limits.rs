@@ -196,7 +196,7 @@ pub const RETAINED_FULL_MESSAGES: u64 = LENGTH_MAX / 100 * 99;
 /// Retained payload bytes from which a topic whose `retain_bytes` is [`BYTES_MAX`] rejects more messages.
 pub const RETAINED_FULL_BYTES: u64 = BYTES_MAX / 64 * 63;
 /// Shortest disuse after which a queue may expire below
-/// [`Feature::ShortExpiry`](phalanx_levels::Feature::ShortExpiry), ms.
+/// [`Feature::ShortExpiry`], ms.
 pub const OLDER_EXPIRES_MIN_MS: u64 = 1_000;
 /// Longest disuse after which a queue may expire, ms.
 pub const EXPIRES_MAX_MS: u64 = 365 * DAY_MS;
