@@ -17,7 +17,9 @@ impl Services {
     ///
     /// This needs no quorum. While the catalog is empty, the plan has the level at which the node has joined.
     pub(crate) async fn follow_features_of(&self, node: &RunningNode) -> Features {
-        let features = Features::at(node.state().identity.plan.level);
+        let peers = Arc::downgrade(&node.state().peers);
+        let supported_level = move || peers.upgrade().map_or(0, |peers| peers.supported_level());
+        let features = Features::of_node(node.state().identity.plan.level, supported_level);
         let catalog = Arc::clone(node.state().catalog());
         if !features.is_complete() {
             // The cluster may have been upgraded since, and clients do not retry what a low level refuses.

@@ -4,6 +4,8 @@
 //! it too: tests fix it, and the copies of a restored process draw the same ones. A request is therefore a
 //! retry only if it equals the earlier one, and its SDK does not call it the first attempt.
 
+use std::time::Duration;
+
 use http::request::Parts;
 use phalanx_client::{Error, Id, Message, Peek, SendReceipt};
 use phalanx_gateway::publish::SendRequest;
@@ -17,6 +19,8 @@ const INVOCATION_ID: &str = "amz-sdk-invocation-id";
 const ATTEMPT: &str = "amz-sdk-request";
 /// Such as `0/0/500`, which begins with the number of earlier attempts. Older SDKs for Java send it.
 const RETRY: &str = "amz-sdk-retry";
+/// How long a queue remembers the id of a request.
+const REQUEST_WINDOW: Duration = Duration::from_secs(120);
 
 /// What an SDK says about one attempt of its call.
 pub(crate) struct Invocation {
@@ -24,6 +28,22 @@ pub(crate) struct Invocation {
     /// A hash of the path, the query and the body.
     content: Id,
     is_first_attempt: bool,
+}
+
+/// The request ids that follow from an invocation id.
+#[derive(Clone, Copy)]
+struct RequestIds {
+    /// The id that version 0.3 derives. It does not depend on the request's content.
+    bare: Id,
+    /// The id that only equal requests share.
+    whole: Id,
+}
+
+/// What a send does with one of its ids.
+enum Step {
+    /// Asks for the receipt of an earlier send, and stores nothing.
+    LookUp,
+    Send,
 }
 
 impl Invocation {
@@ -46,12 +66,10 @@ impl Call {
         self.invocation.as_ref().is_some_and(|invocation| !invocation.is_first_attempt)
     }
 
-    /// The id under which Phalanx recognises a retry. All attempts of an SDK's call have the same one.
+    /// An id that all attempts of an SDK's call have, in every version. Other calls may have it too, so its
+    /// user must check that what it finds under this id fits the call.
     pub(crate) fn request_id(&self, action: &str, address: &QueueAddress) -> Id {
-        match self.request_ids(action, address) {
-            Some((Some(shared), _) | (None, shared)) => shared,
-            None => address.client.random_id(),
-        }
+        self.request_ids(action, address).map_or_else(|| address.client.random_id(), |ids| ids.bare)
     }
 
     /// Stores the messages of a call, unless an earlier attempt has. `label` gets the request id under which
@@ -66,41 +84,64 @@ impl Call {
     ) -> Result<SendReceipt, Error> {
         let request = SendRequest::new(&address.client, self.caller.as_deref(), &address.name);
         let request = SendRequest { may_span_parts, ..request };
-        let (older, whole) = self.request_ids(action, address).unzip();
-        for id in older.flatten().into_iter().chain(whole) {
-            label(id, &mut messages);
-            let receipt = self.state.publisher.send(SendRequest { id, ..request }, messages.clone()).await?;
-            let is_own = !receipt.is_repeated
-                || (self.may_be_retry()
-                    && (Some(id) == whole || Box::pin(self.are_stored(address, &messages, &receipt)).await));
-            if is_own {
-                return Ok(receipt);
+        if let Some(ids) = self.request_ids(action, address) {
+            for (id, step) in self.steps(ids) {
+                label(id, &mut messages);
+                let receipt = match step {
+                    Step::LookUp => Box::pin(address.client.find_receipt(&address.name, id)).await?,
+                    Step::Send => Some(
+                        self.state.publisher.send(SendRequest { id, ..request }, messages.clone()).await?,
+                    ),
+                };
+                let Some(receipt) = receipt else { continue };
+                let is_own = !receipt.is_repeated
+                    || (self.may_be_retry()
+                        && (id == ids.whole || Box::pin(self.may_be_of(&receipt, address, &messages)).await));
+                if is_own {
+                    return Ok(receipt);
+                }
             }
         }
         label(request.id, &mut messages);
         self.state.publisher.send(request, messages).await
     }
 
-    /// The id that older gateways derive, while they may run, and the id that also depends on the content.
-    fn request_ids(&self, action: &str, address: &QueueAddress) -> Option<(Option<Id>, Id)> {
+    fn request_ids(&self, action: &str, address: &QueueAddress) -> Option<RequestIds> {
         let invocation = self.invocation.as_ref()?;
         let caller = self.caller.as_deref().unwrap_or_default();
-        let older = hashed_id(&[&invocation.id, caller, action, &address.account, &address.name]);
-        let whole = hashed_id(&[&older.to_string(), &invocation.content.to_string()]);
-        Some(((!self.state.features.has(Feature::WholeRequestIds)).then_some(older), whole))
+        let bare = hashed_id(&[&invocation.id, caller, action, &address.account, &address.name]);
+        let whole = hashed_id(&[&bare.to_string(), &invocation.content.to_string()]);
+        Some(RequestIds { bare, whole })
     }
 
-    /// Whether the receipt is that of these messages. If they have been consumed, nothing proves it, and a
-    /// duplicate is better than a loss.
-    async fn are_stored(&self, address: &QueueAddress, messages: &[Message], receipt: &SendReceipt) -> bool {
+    /// What a send does with its ids, in order, until it has a receipt of its own.
+    fn steps(&self, RequestIds { bare, whole }: RequestIds) -> impl Iterator<Item = (Id, Step)> + use<> {
+        let features = &self.state.features;
+        // The retry of this attempt may reach a gateway of version 0.3, which knows only the bare id.
+        let sends_bare = !features.is_supported(Feature::WholeRequestIds);
+        // The gateway of an earlier attempt may have decided otherwise.
+        let looks_up = self.may_be_retry() && !features.has_had_for(Feature::WholeRequestIds, REQUEST_WINDOW);
+        let other = if sends_bare { whole } else { bare };
+        let look_up = looks_up.then_some((other, Step::LookUp));
+        look_up.into_iter().chain(sends_bare.then_some((bare, Step::Send))).chain([(whole, Step::Send)])
+    }
+
+    /// Whether a receipt that was found under the bare id can be that of these messages. Those that have been
+    /// consumed cannot be compared, and count as equal, as they do for the gateways that make this id needed.
+    async fn may_be_of(&self, receipt: &SendReceipt, address: &QueueAddress, messages: &[Message]) -> bool {
+        if receipt.sent.len() != messages.len() {
+            return false;
+        }
         let sequences: Vec<u64> = receipt.sent.iter().map(|sent| sent.sequence).collect();
         let peek = Peek { max_messages: sequences.len() as u32, sequences, ..Peek::default() };
-        let Ok(page) = self.own_client(address).admin().peek(&address.name, peek).await else { return false };
+        let Ok(page) = self.own_client(address).admin().peek(&address.name, peek).await else { return true };
         let is_same = |stored: &Message, new: &Message| {
             (&stored.body, &stored.headers, &stored.group, stored.delay)
                 == (&new.body, &new.headers, &new.group, new.delay)
         };
-        page.messages.len() == messages.len()
-            && page.messages.iter().zip(messages).all(|(peeked, new)| is_same(&peeked.message, new))
+        receipt.sent.iter().zip(messages).all(|(sent, new)| {
+            let stored = page.messages.iter().find(|peeked| peeked.sequence == sent.sequence);
+            stored.is_none_or(|stored| is_same(&stored.message, new))
+        })
     }
 }

@@ -58,6 +58,27 @@ impl Client {
         }
     }
 
+    /// Returns the receipt of the send that had this request id, if the queue remembers it. It stores nothing.
+    ///
+    /// It finds nothing at a leader of version 0.3 or older, and may miss a send to a partitioned queue whose
+    /// messages had a group or a deduplication id.
+    ///
+    /// # Errors
+    /// Returns the same errors as [`send`](Self::send).
+    #[doc(hidden)]
+    pub async fn find_receipt(&self, queue: &str, request_id: Id) -> Result<Option<SendReceipt>, Error> {
+        let batch = SendBatch { messages: &[], request_id, mandatory: false, attempts: None };
+        match self.shared.send(&self.key(queue), batch).await {
+            Ok(response) => {
+                let count = response.count as usize + response.duplicates.len();
+                Ok(Some(SendReceipt::from_wire(&response, count)))
+            }
+            // An empty batch is rejected unless it is a retry.
+            Err(Error::Invalid { .. }) => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
     /// Returns the cached number of a queue's parts, if this client has found the queue to be partitioned. It
     /// makes no call.
     #[must_use]

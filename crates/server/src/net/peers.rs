@@ -2,12 +2,13 @@
 //! Connections are made lazily.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures::future::join_all;
 use parking_lot::{Mutex, MutexGuard, RwLock};
+use phalanx_levels::LEVEL;
 use phalanx_proto::channel::Channel;
 use phalanx_proto::raft::v1::node_client::NodeClient;
 use phalanx_proto::raft::v1::{
@@ -98,6 +99,8 @@ pub struct Peer {
     unanswered_since: Mutex<Option<Instant>>,
     /// The node's software version. Empty until it has responded.
     version: Mutex<String>,
+    /// The newest feature level that the node supports. 0 until it has responded.
+    level: AtomicU32,
     disk_is_low: AtomicBool,
     capacity: Mutex<Capacity>,
     contact: Mutex<Contact>,
@@ -171,6 +174,7 @@ impl Peer {
         let Some(response) = response else { return self.contact.lock().record_silence() };
         *self.last_response_at.lock() = Instant::now();
         self.version.lock().clone_from(&response.version);
+        self.level.store(response.level, Ordering::Relaxed);
         self.disk_is_low.store(response.disk_is_low, Ordering::Relaxed);
         // A node that is still opening knows only its identity, and reports no capacity.
         if !response.is_opening {
@@ -228,6 +232,7 @@ impl Peers {
                     last_response_at: Mutex::new(Instant::now()),
                     unanswered_since: Mutex::default(),
                     version: Mutex::default(),
+                    level: AtomicU32::new(if node.node == self.own_node { LEVEL } else { 0 }),
                     disk_is_low: AtomicBool::new(false),
                     capacity: Mutex::default(),
                     contact: Mutex::default(),
@@ -260,6 +265,13 @@ impl Peers {
     #[must_use]
     pub fn others(&self) -> Vec<(NodeId, Arc<Peer>)> {
         self.all().into_iter().filter(|(node, _)| *node != self.own_node).collect()
+    }
+
+    /// The newest feature level that all nodes support, as of their last responses.
+    #[must_use]
+    pub fn supported_level(&self) -> u32 {
+        let membership = self.membership.read();
+        membership.nodes.values().map(|peer| peer.level.load(Ordering::Relaxed)).min().unwrap_or_default()
     }
 
     /// Whether the disk of another node is full.

@@ -3,11 +3,13 @@
 #[cfg(test)]
 mod tests;
 
+use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use parking_lot::Mutex;
 use phalanx_client::{Client, Error};
 use phalanx_levels::{Feature, LEVEL};
 use tokio::sync::Notify;
@@ -23,13 +25,14 @@ const FOUNDING_WAIT_MAX: Duration = Duration::from_secs(10);
 ///
 /// Whoever starts the gateways keeps it up to date: a node [raises](Self::raise) it when its catalog does,
 /// and any other process [follows](Self::follow) the cluster.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct Features(Arc<Shared>);
 
-#[derive(Debug)]
 struct Shared {
     level: AtomicU32,
+    supported_level: Box<dyn Fn() -> u32 + Send + Sync>,
     raised: Notify,
+    raised_at: Mutex<Option<Instant>>,
     is_assumed: bool,
 }
 
@@ -37,7 +40,13 @@ impl Features {
     /// The features of a cluster that is known to have at least this level.
     #[must_use]
     pub fn at(level: u32) -> Self {
-        Self::new(level, false)
+        Self::new(level, false, || 0)
+    }
+
+    /// Like [`Self::at`], for a node. `supported_level` returns the newest level that all nodes support.
+    #[must_use]
+    pub fn of_node(level: u32, supported_level: impl Fn() -> u32 + Send + Sync + 'static) -> Self {
+        Self::new(level, false, supported_level)
     }
 
     /// All features, as a cluster has them that this version has founded.
@@ -70,13 +79,19 @@ impl Features {
     /// Those of [`Self::read`], except for a denial.
     pub async fn read_or_assume(client: &Client) -> Result<Self, Error> {
         match Self::read(client).await {
-            Err(Error::Denied { .. }) => Ok(Self::new(LEVEL, true)),
+            Err(Error::Denied { .. }) => Ok(Self::new(LEVEL, true, || 0)),
             outcome => outcome,
         }
     }
 
-    fn new(level: u32, is_assumed: bool) -> Self {
-        Self(Arc::new(Shared { level: AtomicU32::new(level), raised: Notify::new(), is_assumed }))
+    fn new(level: u32, is_assumed: bool, supported_level: impl Fn() -> u32 + Send + Sync + 'static) -> Self {
+        Self(Arc::new(Shared {
+            level: AtomicU32::new(level),
+            supported_level: Box::new(supported_level),
+            raised: Notify::new(),
+            raised_at: Mutex::default(),
+            is_assumed,
+        }))
     }
 
     /// Whether the cluster has this feature.
@@ -84,6 +99,20 @@ impl Features {
     #[must_use]
     pub fn has(&self, feature: Feature) -> bool {
         feature.is_in(self.level())
+    }
+
+    /// Whether the cluster has this feature, and no rise of its level was noted within `duration`.
+    #[must_use]
+    pub fn has_had_for(&self, feature: Feature, duration: Duration) -> bool {
+        let raised_at = self.0.raised_at.lock();
+        self.has(feature) && raised_at.is_none_or(|at| at.elapsed() >= duration)
+    }
+
+    /// Whether all nodes are known to run a version with this feature, even if the level has not risen yet.
+    /// A rollback undoes that, so nothing that is stored may rely on it.
+    #[must_use]
+    pub fn is_supported(&self, feature: Feature) -> bool {
+        self.has(feature) || feature.is_in((self.0.supported_level)())
     }
 
     /// Whether [`Self::read_or_assume`] was denied the level.
@@ -106,7 +135,9 @@ impl Features {
 
     /// Takes note that the cluster has at least this level.
     pub fn raise(&self, level: u32) {
+        let mut raised_at = self.0.raised_at.lock();
         if self.0.level.fetch_max(level, Ordering::Relaxed) < level {
+            *raised_at = Some(Instant::now());
             self.0.raised.notify_waiters();
         }
     }
@@ -132,6 +163,12 @@ impl Features {
     #[inline]
     fn level(&self) -> u32 {
         self.0.level.load(Ordering::Relaxed)
+    }
+}
+
+impl fmt::Debug for Features {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Features").field("level", &self.level()).finish_non_exhaustive()
     }
 }
 

@@ -91,6 +91,7 @@ pub(super) async fn receive(call: &Call, mut input: Input) -> Result<Answer, Api
         consumer: consumer(&queue, request_id),
         address,
         options,
+        is_id_derived: call.invocation.is_some() && attempt_id.is_none(),
         // A client that repeats its call gets the messages then.
         returns_messages: call.invocation.is_none() && attempt_id.is_none(),
         permit: long_poll_permit(call, wait)?,
@@ -177,6 +178,8 @@ struct PendingReceive {
     address: QueueAddress,
     consumer: Id,
     options: ReceiveOptions,
+    /// Whether the request id follows from an SDK's invocation id, which other calls may have too.
+    is_id_derived: bool,
     /// Whether dropping this returns what was leased.
     returns_messages: bool,
     permit: Option<LongPollPermit>,
@@ -195,11 +198,14 @@ impl PendingReceive {
         loop {
             match self.run().await {
                 Err(phalanx_client::Error::AlreadyExists { .. }) if self.options.rejects_used_id => {}
+                // A retry has found the messages of a call that asked for more.
+                Ok(received) if self.is_id_derived && received.len() > self.options.messages as usize => {}
                 received => return received,
             }
             let request_id = self.address.client.random_id();
             self.options.request_id = Some(request_id);
             self.options.rejects_used_id = false;
+            self.is_id_derived = false;
             self.consumer = consumer(queue, request_id);
             self.returns_messages = true;
         }

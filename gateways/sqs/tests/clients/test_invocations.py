@@ -8,7 +8,7 @@ import pytest
 from phalanx_harness import Cluster, wait_until
 from sdk import connect, endpoint_of, queue_arn
 
-#: The level of version 0.3, at which gateways derive the ids of requests as that version does.
+#: The level of version 0.3.
 OLDER_LEVEL = 10
 
 
@@ -76,6 +76,17 @@ def test_a_retry_is_stored_once_unless_its_content_differs(nodes, sqs):
         retry.send_message(QueueUrl=url, MessageBody="b")
     assert bodies_in(sqs, url) == ["a", "b"]
     assert bodies_in(retry, url) == ["a", "b"]
+
+
+def test_a_retry_is_told_from_another_call_after_the_message_was_consumed(nodes, sqs):
+    url = sqs.create_queue(QueueName="consumed")["QueueUrl"]
+    retry = retrying(nodes)
+    first = sqs.send_message(QueueUrl=url, MessageBody="a")["MessageId"]
+    (message,) = sqs.receive_message(QueueUrl=url)["Messages"]
+    sqs.delete_message(QueueUrl=url, ReceiptHandle=message["ReceiptHandle"])
+    assert retry.send_message(QueueUrl=url, MessageBody="a")["MessageId"] == first
+    retry.send_message(QueueUrl=url, MessageBody="b")
+    assert bodies_in(sqs, url) == ["b"]
 
 
 def test_every_move_task_is_started(nodes, sqs):

@@ -15,6 +15,7 @@ mod others_settings;
 mod queues;
 mod regions;
 mod restore;
+mod retries;
 mod sns;
 mod subscriptions;
 mod support;

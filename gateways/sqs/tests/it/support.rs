@@ -7,7 +7,7 @@ use http::{Request, Response, StatusCode};
 use http_body_util::BodyExt as _;
 use phalanx_client::Client;
 use phalanx_gateway::http::ResponseBody;
-use phalanx_gateway::{Directory, OpenDirectory};
+use phalanx_gateway::{Callers, Directory, Features, OpenDirectory};
 use phalanx_gateway_sqs::{Settings, SqsGateway};
 use phalanx_gateway_testkit::{GatewayHandle, GatewayParts, MemoryBroker};
 use serde_json::{Value, json};
@@ -31,12 +31,12 @@ pub struct Answer {
 }
 
 pub fn start_gateway(native: &Client, directory: impl Directory) -> (SqsGateway, GatewayHandle) {
-    start_salted(native, directory, 0)
+    start_salted(native, Callers::new(native.clone(), directory, Features::newest()), 0)
 }
 
-fn start_salted(native: &Client, directory: impl Directory, id_salt: u64) -> (SqsGateway, GatewayHandle) {
-    let (handle, GatewayParts { callers, metrics, shutdown, incoming }) =
-        GatewayHandle::new(native, directory);
+fn start_salted(native: &Client, callers: Callers, id_salt: u64) -> (SqsGateway, GatewayHandle) {
+    let (handle, GatewayParts { metrics, shutdown, incoming, .. }) =
+        GatewayHandle::new(native, OpenDirectory);
     let settings =
         Settings { accounts: format!("{OTHER_ACCOUNT}=other").into(), id_salt, ..Settings::default() };
     let gateway = SqsGateway::new(settings, callers, &metrics, shutdown);
@@ -55,9 +55,14 @@ impl Fixture {
     }
 
     pub async fn with(broker: Rc<MemoryBroker>) -> Self {
+        Self::with_features(broker, Features::newest()).await
+    }
+
+    pub async fn with_features(broker: Rc<MemoryBroker>, features: Features) -> Self {
         let client = broker.client().await.unwrap();
         let cluster = client.admin().status().await.unwrap().cluster_id.unwrap();
-        let (gateway, handle) = start_salted(&client, OpenDirectory, cluster.to_u128() as u64);
+        let callers = Callers::new(client.clone(), OpenDirectory, features);
+        let (gateway, handle) = start_salted(&client, callers, cluster.to_u128() as u64);
         Self { gateway, client, handle, broker }
     }
 

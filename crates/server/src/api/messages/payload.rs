@@ -167,9 +167,14 @@ fn check_body(position: usize, bytes: usize, bytes_max: u64) -> Result<(), Statu
     )
 }
 
+/// The error for a batch without messages.
+pub(super) fn empty_batch() -> Status {
+    status::invalid("messages", "must hold at least one message")
+}
+
 fn check_batch(count: usize, count_max: usize, bytes: usize) -> Result<(), Status> {
     if count == 0 {
-        return Err(status::invalid("messages", "must hold at least one message"));
+        return Err(empty_batch());
     }
     at_most("messages", "count", count, count_max)?;
     // A single message may exceed the size of a batch. Its queue's limit on bodies applies instead.

@@ -2,7 +2,8 @@
 //!
 //! The node that the client calls authorizes the send and checks the limits that hold for every queue. The
 //! leader of the queue's shard checks the queue's own limits, and submits a `Send` command to its batcher.
-//! With a request id the call is idempotent: a retry gets the stored reply of the first attempt.
+//! With a request id the call is idempotent: a retry gets the stored reply of the first attempt. It gets
+//! that reply without its messages too, which is how a caller asks whether an id was used.
 
 use phalanx_proto::encoded::EncodedSendRequest;
 use phalanx_proto::v1;
@@ -12,6 +13,7 @@ use phalanx_state_machine::reply::{Reply, Sent};
 use tokio::time::Instant;
 use tonic::{Request, Response, Status};
 
+use super::payload::empty_batch;
 use super::{
     MessagesApi, QueueCall, check_encoded, check_large_headers, queue_target, serve_at_leader, store_checked,
     stored_reply,
@@ -32,7 +34,9 @@ pub(in crate::api) async fn send(
     let namespace = convert::namespace(&request.namespace)?;
     let queue = convert::queue_name("queue", &request.queue)?;
     let id = convert::optional_id("request_id", &request.request_id)?;
-    check_encoded(&mut request.messages, &format!("{namespace}/{queue}"))?;
+    if id.is_none() || !request.messages.is_empty() {
+        check_encoded(&mut request.messages, &format!("{namespace}/{queue}"))?;
+    }
     check_large_headers(&api.state, &request.messages)?;
     let deadline = Instant::now() + caller.unary_deadline(api.state.groups.pace());
     let rule = &authorize::SEND;
@@ -69,6 +73,7 @@ pub(super) async fn serve(
     }
     let send = Send { uid: local.uid, request: id, mandatory: request.mandatory, ..Send::default() };
     let messages = store_checked(&request.messages, local.settings.body_bytes_max, local.priority_level())
+        .and_then(|messages| if messages.is_empty() { Err(empty_batch()) } else { Ok(messages) })
         .and_then(|messages| super::parts::accept(&request.queue, &local.settings, messages));
     let reply = match messages {
         Ok(messages) => {
