@@ -49,8 +49,8 @@ pub(crate) struct Exchange {
     pub(crate) auto_delete: bool,
     pub(crate) internal: bool,
     pub(crate) arguments: Arguments,
-    /// With `auto_delete`: it was declared when all its bindings led to queues that had ended or were about
-    /// to. So it stays until it has had another binding.
+    /// With `auto_delete`: it was declared when it had no binding, or only those to queues that had ended or
+    /// were about to. So it stays until it has had another binding.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_redeclared: bool,
 }

@@ -123,7 +123,9 @@ impl<'a> Exchanges<'a> {
         };
         let object = host.exchange(name);
         host.records.remove_bindings_of_deleted(name).await?;
-        host.records.put(&Entry::Exchange(wanted.clone()), Some(0)).await?;
+        // A gateway that has removed the last binding of a predecessor may still be about to delete it.
+        let is_redeclared = wanted.auto_delete && host.features.has(Feature::Redeclarations);
+        host.records.put(&Entry::Exchange(Exchange { is_redeclared, ..wanted.clone() }), Some(0)).await?;
         // Another client may have been first.
         host.records
             .read()

@@ -1,7 +1,8 @@
-//! Keeps an auto-delete exchange that is declared after its last queue has ended (ADR 0100).
+//! Keeps an auto-delete exchange that is declared after its last binding has ended (ADR 0100).
 //!
-//! The bindings of such a queue are removed up to two sweeps later, and the exchange with them. RabbitMQ
-//! would have deleted it at once, so the declaration would have made a new one.
+//! Removing a binding and deleting its exchange are two steps, and the bindings of a queue that has ended are
+//! removed up to two sweeps later. RabbitMQ would have deleted the exchange at once, so the declaration would
+//! have made a new one.
 
 use phalanx_levels::Feature;
 
@@ -20,16 +21,12 @@ pub(super) async fn redeclare(host: &VirtualHost, name: &str) -> Result<bool> {
     if exchange.is_redeclared || !host.features.has(Feature::Redeclarations) {
         return Ok(true);
     }
-    let mut has_ending = false;
     for stored in &bindings {
         match &stored.entry {
             Entry::Binding(binding) if binding.source != name => {}
-            Entry::Binding(binding) if is_ending(host, binding).await? => has_ending = true,
+            Entry::Binding(binding) if is_ending(host, binding).await? => {}
             _ => return Ok(true),
         }
-    }
-    if !has_ending {
-        return Ok(true);
     }
     let redeclared = Exchange { is_redeclared: true, ..exchange.clone() };
     host.records.put(&Entry::Exchange(redeclared), Some(stored.version)).await

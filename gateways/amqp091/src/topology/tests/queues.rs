@@ -185,3 +185,28 @@ async fn an_auto_delete_exchange_that_is_declared_after_its_queue_has_expired_st
     fixture.other.exchanges().check("auto-wanted").await.unwrap();
     assert!(fixture.other.exchanges().check("auto-forgotten").await.is_err());
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_auto_delete_exchange_that_is_declared_during_its_last_unbind_stays_until_it_has_had_another() {
+    let fixture = Fixture::start().await;
+    fixture.queue("jobs", json!({})).await;
+    let records = &fixture.other.host.records;
+    for is_deleted_meanwhile in [false, true] {
+        fixture.exchange("auto", "fanout", json!({})).await;
+        fixture.bind("auto", "jobs", "").await;
+        records.sync().await.unwrap();
+        let bindings = records.read().bindings_of_exchange("auto");
+        // The first step of an unbind. The other gateway takes the second one after the declaration.
+        records.delete(&bindings[0].entry.key(), None).await.unwrap();
+        if is_deleted_meanwhile {
+            fixture.one.exchanges().delete("auto", false).await.unwrap();
+        }
+        fixture.exchange("auto", "fanout", json!({})).await;
+        records.remove_entries(bindings).await.unwrap();
+        fixture.one.exchanges().check("auto").await.unwrap();
+    }
+    fixture.bind("auto", "jobs", "").await;
+    let jobs = Destination::Queue("jobs".into());
+    fixture.other.bindings().remove("auto", jobs, "", &FieldTable::default()).await.unwrap();
+    assert!(fixture.one.exchanges().check("auto").await.is_err());
+}
