@@ -110,6 +110,9 @@ impl Machine {
                 return self.transfer_to_subscription(topic, transfer, cascade, effects);
             }
             queue.ensure_inbox(source)?;
+        } else if queue.topic_uid().is_some() {
+            // No binding feeds a subscription. An inbox that it has is from messages that were moved to it.
+            return Err(Rejection::QueueGone);
         }
         let mut context = ApplyContext::new(now, effects, None);
         let through = if refusal_is_final {

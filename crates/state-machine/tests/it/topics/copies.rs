@@ -232,6 +232,17 @@ fn the_catalog_refuses_copies_below_their_level_and_with_compaction() {
 }
 
 #[test]
+fn the_inbox_of_moved_messages_takes_no_transfer_of_a_binding() {
+    let mut shard = Shard::new(QueueSettings::default());
+    shard.subscribe(2, "");
+    shard.apply(moved(2, 7));
+    let CommandKind::Transfer(transfer) = moved(2, 8) else { unreachable!() };
+    let of_binding = CommandKind::Transfer(Transfer { from_queue: false, ..transfer });
+    assert_eq!(shard.apply(of_binding), Reply::Rejected(Rejection::QueueGone));
+    assert_eq!(shard.drain(2), [7]);
+}
+
+#[test]
 fn a_full_or_compacted_topic_takes_no_moved_message() {
     let mut full = Shard::new(QueueSettings { length_max: 1, ..QueueSettings::default() });
     full.subscribe(2, "");
