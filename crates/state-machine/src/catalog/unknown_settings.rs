@@ -169,6 +169,7 @@ impl Guess<'_> {
             "key_ttl_ms" | "compacted_bytes" | "message_ttl_ms" | "expires_ms" => Effect::Deletes,
             "ready_max" | "ready_bytes_max" if others.overflow() != Overflow::Reject => Effect::Deletes,
             "ttl_retroactive" if ttl_ms(others) > ttl_ms(self.before) => Effect::Protects,
+            "forward_to" if discards_waiting(others) => Effect::Protects,
             "count_all_deliveries" | "dead_letter_on" | "ttl_retroactive" => Effect::Hastens,
             "expires_counts_sends" if others.expires_ms == 0 => Effect::Nothing,
             "expires_counts_sends" | "tombstone_ms" => Effect::Protects,
@@ -177,11 +178,16 @@ impl Guess<'_> {
     }
 }
 
+/// Whether a queue with these settings deletes messages that nobody takes from it.
+fn discards_waiting(settings: &QueueSettings) -> bool {
+    settings.ttl_ms != 0 || settings.expires_ms != 0 || settings.overflow() != Overflow::Reject
+}
+
 fn doubt(names: &[&str], way_out: &str) -> String {
     format!(
         "the update omits {}, which its sender either does not know or means to turn off. Nothing was \
-         changed: send the setting to keep it, or use a client that says which settings it knows (0.3.0 or \
-         newer){way_out}",
+         changed: send the setting to keep it, if your client has it, or use a client that says which \
+         settings it knows (0.3.0 or newer){way_out}",
         names.join(", ")
     )
 }

@@ -63,6 +63,16 @@ fn an_omitted_setting_that_discards_is_cleared_beside_any_other_change() {
 }
 
 #[test]
+fn no_guess_stops_the_forwarding_of_a_queue_that_would_then_discard() {
+    let expiring = QueueSettings { ttl_ms: 60_000, ..nothing() };
+    let evicting = QueueSettings { overflow: Overflow::DropOldest.into(), ..nothing() };
+    for sent in [expiring, evicting] {
+        let stored = QueueSettings { forward_to: "new".into(), ..sent.clone() };
+        assert_rejected(guess(&row("old", &stored), &sent), "forward_to");
+    }
+}
+
+#[test]
 fn any_other_omitted_setting_is_cleared_only_if_the_update_can_mean_nothing_else() {
     let limited = QueueSettings { ready_max: 2, ..nothing() };
     for name in ["q", "q.fifo"] {
