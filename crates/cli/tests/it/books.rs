@@ -50,6 +50,8 @@ async fn a_discard_that_its_queue_expects_changes_no_exit_status() {
         "topic create events",
         "subscription create events paid --pattern paid.*",
         "send events 1",
+        "topic create amqp.topics",
+        "send amqp.topics 1",
         "queue create jobs --annotation phalanx.expected-discards=expired,rejected",
         "send jobs 1",
         "receive jobs --reject",
@@ -57,7 +59,7 @@ async fn a_discard_that_its_queue_expects_changes_no_exit_status() {
         shell.run(line).ok();
     }
     let line = shell.run("check queues").ok();
-    assert!(line.contains("1 over a limit") && line.contains("discarded=3"), "{line}");
+    assert!(line.contains("1 over a limit") && line.contains("discarded=4"), "{line}");
 
     shell.run("topic create unheard").ok();
     shell.run("send unheard 1").ok();

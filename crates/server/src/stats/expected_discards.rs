@@ -6,6 +6,7 @@ use phalanx_proto::v1::{self, EndReason};
 use phalanx_state_machine::catalog::{Catalog, QueueEntry};
 use phalanx_state_machine::command::QueueKind;
 use phalanx_state_machine::limits::GATEWAY_PREFIX;
+use phalanx_state_machine::recogniser::TOPIC_TREE_NAME;
 
 use crate::replica::Replica;
 
@@ -58,10 +59,11 @@ fn expects(catalog: &Catalog, row: &QueueEntry, reason: EndReason) -> bool {
         // gives to every queue.
         EndReason::Expired => !(row.settings.ttl_retroactive && row.origin().is_of_gateway),
         // The filters of the subscriptions have left the message out, or the bindings of a gateway, which
-        // counts such messages in a topic of its own.
+        // counts such messages in a topic of its own. Nobody creates the topic strings of the tree, and their
+        // subscribers come and go.
         EndReason::NoRoute => {
-            row.kind() == QueueKind::Topic
-                && (catalog.subscriptions(row).next().is_some() || row.name.starts_with(GATEWAY_PREFIX))
+            let is_of_gateway = row.name.starts_with(GATEWAY_PREFIX) || row.name == TOPIC_TREE_NAME;
+            row.kind() == QueueKind::Topic && (is_of_gateway || catalog.subscriptions(row).next().is_some())
         }
         _ => false,
     }
