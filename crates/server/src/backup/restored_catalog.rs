@@ -11,9 +11,7 @@ use phalanx_state_machine::catalog::{Catalog, QueueEntry};
 use phalanx_state_machine::command::{Access, CommandKind, NameRestored, PutPolicy, QueueKind};
 use phalanx_state_machine::history_gap::HistoryGap;
 use phalanx_state_machine::ids::{QueueUid, RaftGroupId};
-use phalanx_state_machine::limits::{
-    GATEWAY_PREFIX, RECORD_BYTES_PER_NAMESPACE_MAX, RECORDS_PER_NAMESPACE_MAX,
-};
+use phalanx_state_machine::limits::GATEWAY_PREFIX;
 use phalanx_state_machine::restore::Translator;
 use tonic::Status;
 
@@ -198,9 +196,11 @@ impl<'a> RestoredCatalog<'a> {
         if Feature::Lineage.is_in(feature_level(self.state)) {
             all.extend(lineage.records(&self.entries));
         }
-        let bytes: u64 = all.iter().map(|row| prost::Message::encoded_len(row) as u64).sum();
-        if all.len() as u64 > RECORDS_PER_NAMESPACE_MAX || bytes > RECORD_BYTES_PER_NAMESPACE_MAX {
-            tracing::warn!("the backup has too many records for gateways to keep the ids of its messages");
+        if !self.read(|catalog| catalog.has_room_for_restored(&all)) {
+            tracing::warn!(
+                "the backup has too many records to note where it ends: gateways give its messages new ids, \
+                 and fence no transactional producer, so restart those"
+            );
             all.truncate(self.records.len());
         }
         all

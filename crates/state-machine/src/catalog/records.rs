@@ -224,6 +224,12 @@ impl Catalog {
         Ok(new)
     }
 
+    /// Whether a restore can add these records, by the limits of each namespace and of the cluster.
+    #[must_use]
+    pub fn has_room_for_restored(&self, records: &[RecordRow]) -> bool {
+        self.records.check_room(records.iter().filter(|row| self.takes_restored(row)), None).is_ok()
+    }
+
     /// Whether a record of a backup is stored. One that exists stays, unless it is a gateway's: those
     /// describe queues and topics, so they must come from where these come from.
     fn takes_restored(&self, row: &RecordRow) -> bool {
