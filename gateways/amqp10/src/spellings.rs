@@ -19,7 +19,7 @@ use phalanx_levels::Feature;
 
 use crate::overrides::Overrides;
 use crate::subscriptions::stored_topic;
-use crate::{Error, Scope};
+use crate::{Error, Scope, nodes};
 
 /// Stored. Begins the filter of a subscription that has several tests for its topic string.
 const ALTERNATIVES: &str = "(false or ";
@@ -56,6 +56,26 @@ pub(crate) fn take_other_spelling(settings: &mut SubscriptionSettings, topic: &s
     if let Ok(Some((_, test))) = topics::split_conditions(topic, TREE_KEY) {
         add_test(settings, topic, &test);
     }
+}
+
+/// Lets the subscription of a plain spelling also take the messages of the whole one. Publishers that may not use
+/// the plain spelling send those, and without the header.
+pub(crate) fn take_whole_spelling(settings: &mut SubscriptionSettings, plain: &str, whole: &str) {
+    if let Ok(Some((_, test))) = topics::split_conditions(whole, ROUTING_KEY) {
+        add_test(settings, plain, &test);
+    }
+}
+
+/// Whether the caller may use only the whole spelling of a topic string, as by a rule from before feature level
+/// 10. A denial of the plain spelling holds for both.
+pub(crate) fn has_rule_only_for_whole(scope: &Scope, action: AccessAction, whole: &str) -> bool {
+    plain(whole).map(topics::rule_name).is_some_and(|plain| {
+        let is_denied = scope.denies(action, &plain)
+            || (action == AccessAction::Subscribe && scope.denies(AccessAction::Receive, &plain));
+        !is_denied
+            && !nodes::allows(scope, action, &plain)
+            && nodes::allows(scope, action, &topics::rule_name(whole))
+    })
 }
 
 /// Lets the subscription of a whole spelling also take all messages of the plain one. Returns whether it can.
@@ -117,8 +137,11 @@ impl Spellings {
     /// `None`: the topic string `whole` has none of IBM's properties.
     pub(crate) async fn of(scope: &Scope, address: &str, whole: &str) -> Result<Option<Self>, Error> {
         let Some(plain) = plain(whole) else { return Ok(None) };
-        let means_plain = address.starts_with("topic://")
-            && !scope.state.names.is_native_topic(&scope.namespace, whole).await?;
+        let is_native = |topic| scope.state.names.is_native_topic(&scope.namespace, topic);
+        // Subscribers that write the scheme are on a native topic of the plain name, where no header leads.
+        let may_mean_plain = address.starts_with("topic://")
+            || (scope.allows(AccessAction::Send, plain) && is_native(plain).await?);
+        let means_plain = may_mean_plain && !is_native(whole).await?;
         Ok(Some(Self { whole: whole.to_owned(), plain: plain.to_owned(), means_plain }))
     }
 

@@ -10,7 +10,7 @@ use phalanx_levels::Feature;
 
 use crate::address::{Address, NodeKind};
 use crate::overrides::Overrides;
-use crate::{Condition, Error, Scope};
+use crate::{Condition, Error, Scope, nodes, spellings};
 
 /// Queues among which an imported one is looked for. Names in upper case are listed first.
 const SEARCHED_QUEUES_MAX: u32 = 256;
@@ -50,11 +50,19 @@ pub(super) async fn read_address<'a>(
     Ok((whole, Overrides::default()))
 }
 
-/// Programs of earlier releases meet in a queue or a topic that has the whole text as its name.
+/// Programs of earlier releases meet in a queue or a topic that has the whole text as its name, and their
+/// rules name a topic string by the whole text.
 async fn has_whole_name(scope: &Scope, whole: Address<'_>, action: AccessAction) -> Result<bool, Error> {
     let names = &scope.state.names;
     Ok(match whole.kind {
-        NodeKind::Topic => names.is_native_topic(&scope.namespace, whole.name).await?,
+        NodeKind::Topic => {
+            let action = if action == AccessAction::Send { action } else { AccessAction::Subscribe };
+            let plain = MqAddress::local(whole.name).name;
+            let is_confined = spellings::has_rule_only_for_whole(scope, action, whole.name)
+                && !(nodes::allows(scope, action, plain)
+                    && names.is_native_topic(&scope.namespace, plain).await?);
+            is_confined || names.is_native_topic(&scope.namespace, whole.name).await?
+        }
         NodeKind::Queue => {
             scope.allows(action, whole.name) && names.resolve(&scope.namespace, whole.name).await?.is_some()
         }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use phalanx_client::headers::amqp10::{TO, TOPIC_COPY};
+use phalanx_client::headers::amqp10::{TO, TOPIC_COPY, TREE_KEY};
 use phalanx_client::{AccessAction, Message, StandaloneSubscription};
 use phalanx_gateway_amqp10_kit::connection::Link;
 use phalanx_gateway_amqp10_kit::names::TEMPORARY_TREE;
@@ -67,7 +67,14 @@ pub(super) fn admit(
             let allows =
                 |topic: &str| nodes::allows(&scope, AccessAction::Subscribe, &topics::rule_name(topic));
             let is_copy = has_other_topics && message.headers.contains_key(TOPIC_COPY);
-            let may_read = allows(&published)
+            let may_read_whole = || {
+                let key = message.headers.get(TREE_KEY).and_then(|key| str::from_utf8(key).ok());
+                key.map(topics::topic_string).is_some_and(|whole| {
+                    spellings::plain(&whole) == Some(published.as_str())
+                        && spellings::has_rule_only_for_whole(&scope, AccessAction::Subscribe, &whole)
+                })
+            };
+            let may_read = (allows(&published) || (is_whole && may_read_whole()))
                 && (!is_copy || nodes::allows(&scope, AccessAction::Subscribe, &published));
             // A guest must not drop the creator's messages. Nor must one whose link is about to be ended.
             let is_denied = is_creator && !may_read && allows(&topic);

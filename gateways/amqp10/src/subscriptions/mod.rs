@@ -254,7 +254,7 @@ async fn join(
     let change = |settings: &mut Extended<SubscriptionSettings>, annotations: &mut Annotations| {
         if let Some(topic) = in_tree.as_deref() {
             if request.mq_address.is_some() {
-                spellings::take_other_spelling(settings, topic);
+                request.take_spellings(scope, settings, topic);
             }
             if may_manage
                 && has_properties_in_topic(topic, wanted)

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use phalanx_amqp10_wire::Source;
-use phalanx_client::SubscriptionSettings;
+use phalanx_client::{AccessAction, SubscriptionSettings};
 use phalanx_gateway_amqp10_kit::names::{SUBSCRIPTION_PREFIX, TEMPORARY_TOPIC_PREFIX, TEMPORARY_TREE};
 use phalanx_gateway_amqp10_kit::topics::{self, TREE};
 
@@ -12,7 +12,7 @@ use super::stored::{
     Annotation, Definition, Family, GivenName, SubscriptionKey, label, no_local_filter, user_of,
 };
 use crate::address::{MqLightAddress, has_capability};
-use crate::nodes::random_id;
+use crate::nodes::{self, random_id};
 use crate::selector::Filters;
 use crate::{Error, Scope, spellings};
 
@@ -138,7 +138,7 @@ impl Request {
         let filter = if tests.len() > 1 { format!("({})", tests.join(") and (")) } else { tests.concat() };
         settings.filter = format!("{options}{filter}");
         if carrier == TREE && self.mq_address.is_some() {
-            spellings::take_other_spelling(&mut settings, &definition.topic);
+            self.take_spellings(scope, &mut settings, &definition.topic);
         }
         settings.exclusive = !definition.shared;
         if carrier != TEMPORARY_TREE {
@@ -146,5 +146,16 @@ impl Request {
         }
         self.lifetime.apply(&mut settings);
         Ok(settings)
+    }
+
+    /// Lets a subscription of `topic` in the tree take the messages of this request's address, in each spelling.
+    pub(super) fn take_spellings(&self, scope: &Scope, settings: &mut SubscriptionSettings, topic: &str) {
+        spellings::take_other_spelling(settings, topic);
+        if let Some(whole) = self.mq_address.as_deref().and_then(|address| address.strip_prefix("topic://"))
+            && spellings::plain(whole) == Some(topic)
+            && nodes::allows(scope, AccessAction::Subscribe, &topics::rule_name(whole))
+        {
+            spellings::take_whole_spelling(settings, topic, whole);
+        }
     }
 }

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use phalanx_amqp10_wire::{Open, Properties, condition};
-use phalanx_client::{Annotations, QueueSettings, TopicSettings};
-use phalanx_gateway::{Peer, edit_subscription};
+use phalanx_client::{AccessAction, Annotations, QueueSettings, TopicSettings};
+use phalanx_gateway::{AccessKey, Directory, Peer, Resource, edit_subscription};
 use phalanx_gateway_amqp10::{Amqp10Gateway, Settings};
 use phalanx_gateway_amqp10_kit::topics;
 use phalanx_gateway_testkit::GatewayHandle;
@@ -191,4 +191,73 @@ async fn a_topic_with_the_whole_address_as_its_name_keeps_it() {
     let link = client.attach(subscriber("a?version=7")).await.unwrap();
     send(client, "topic://a?version=7", "m").await;
     assert_eq!(take(client, link).await, "m");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_publisher_without_the_scheme_reaches_the_subscribers_of_a_topic_with_the_plain_name() {
+    let fixture = Fixture::start().await;
+    let client = &mut fixture.connect().await;
+    fixture.native.admin().create_topic("a", TopicSettings::default()).await.unwrap();
+    let with_scheme = client.attach(subscriber("topic://a?brokerVersion=1")).await.unwrap();
+    let without_scheme = client.attach(subscriber("a?brokerVersion=1")).await.unwrap();
+    let target = Target {
+        address: Some("a?brokerVersion=1".to_owned()),
+        capabilities: vec!["topic".into()],
+        ..Target::default()
+    };
+    let link =
+        client.attach(Attach { target: Some(AttachTarget::Target(target)), ..sender("") }).await.unwrap();
+    assert_eq!(client.send(link, &message("m")).await, DeliveryState::Accepted);
+    assert_eq!(take(client, with_scheme).await, "m");
+    assert_eq!(take(client, without_scheme).await, "m");
+}
+
+/// The caller `cert:older` has a rule only for the whole text of one address, as version 0.2 needed it.
+struct OlderRules;
+
+impl Directory for OlderRules {
+    fn access_key(&self, _: &str) -> Option<AccessKey> {
+        None
+    }
+
+    fn is_proof_required(&self) -> bool {
+        true
+    }
+
+    fn allows(&self, caller: &str, _: AccessAction, resource: Resource<'_>, _: Option<&'static str>) -> bool {
+        match resource {
+            Resource::Name { name, .. } => caller != "cert:older" || name == "topic:a?brokerVersion=1",
+            _ => true,
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rule_for_the_whole_text_still_allows_the_messages_of_that_address_and_no_others() {
+    let fixture = Fixture::start_with(Settings::default(), OlderRules).await;
+    let connect = async |name: &str| {
+        let peer = Peer { certificate_name: Some(format!("cert:{name}")), ..Peer::default() };
+        let open = Open { container_id: name.to_owned(), ..Open::default() };
+        RawClient::new(fixture.gateway.socket(peer)).open_with(open).await
+    };
+    let older = &mut connect("older").await;
+    let newer = &mut connect("newer").await;
+    let address = "topic://a?brokerVersion=1";
+    let older_links = [
+        older.attach(durable("with", address)).await.unwrap(),
+        older.attach(durable("without", "a?brokerVersion=1")).await.unwrap(),
+    ];
+    let newer_link = newer.attach(durable("same", address)).await.unwrap();
+    let other_link = newer.attach(durable("other", "topic://a?targetClient=1")).await.unwrap();
+    send(older, address, "older").await;
+    send(newer, address, "newer").await;
+    send(newer, "topic://a", "plain").await;
+    for link in older_links {
+        assert_eq!(take(older, link).await, "older newer");
+    }
+    assert_eq!(take(newer, newer_link).await, "older newer plain");
+    assert_eq!(take(newer, other_link).await, "newer plain");
+    for attach in [sender("topic://a"), sender("topic://a?targetClient=1"), subscriber("a")] {
+        assert_eq!(refusal(older, attach).await, condition::UNAUTHORIZED_ACCESS);
+    }
 }
