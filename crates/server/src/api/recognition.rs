@@ -4,7 +4,7 @@ use phalanx_levels::Traits;
 use phalanx_proto::v1;
 use phalanx_state_machine::catalog::{Catalog, QueueEntry};
 pub use phalanx_state_machine::command::QueueKind;
-pub use phalanx_state_machine::recogniser::TOPIC_TREE_NAME;
+pub use phalanx_state_machine::recogniser::{TOPIC_TREE_NAME, WIDENED_FILTER_MARK};
 use phalanx_state_machine::recogniser::{is_of_older_gateway, traits_of};
 
 use crate::convert::settings_from_proto;

@@ -26,5 +26,5 @@ pub(crate) use old_topic_records::OldTopicRecord;
 pub use origin::{Origin, is_of_older_gateway};
 pub(crate) use origin::{feed_name, is_binding_by_name};
 pub use rules::{is_alias_record, log_topic_of_rule, may_be_topic_acl};
-pub use stored::{HASHED_SUBSCRIPTION_PREFIX, OWN_DEAD_LETTER_SUFFIX, TOPIC_TREE_NAME};
+pub use stored::{HASHED_SUBSCRIPTION_PREFIX, OWN_DEAD_LETTER_SUFFIX, TOPIC_TREE_NAME, WIDENED_FILTER_MARK};
 pub use traits::{redrive_leaves_deferred, traits_of};

@@ -6,6 +6,8 @@ pub const OWN_DEAD_LETTER_SUFFIX: &str = "/$deadletterqueue";
 /// The topic whose routing keys are the topic strings of AMQP 1.0 and IBM MQ. Its bindings are IBM MQ's
 /// subscriptions.
 pub const TOPIC_TREE_NAME: &str = "amqp.topics";
+/// Marks the filter of a subscription of that topic which takes two spellings of its topic string.
+pub const WIDENED_FILTER_MARK: &str = "(false or ";
 /// Begins the stored names of the subscriptions of JMS, which end in a hash.
 pub const HASHED_SUBSCRIPTION_PREFIX: &str = "/amqp.";
 

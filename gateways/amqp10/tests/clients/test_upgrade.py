@@ -1,5 +1,6 @@
 """Addresses that a higher feature level reads differently, with links from before and after its rise."""
 
+import json
 from contextlib import ExitStack, closing
 
 import pytest
@@ -72,6 +73,25 @@ def test_publishers_and_subscribers_from_before_and_after_the_rise_meet(nodes, c
         receiver = durable(back, address)
         old_senders[address].send(Message("old 5"))
         assert take(receiver, 5) == [*bodies, "old 5"], address
+
+
+def test_an_export_from_before_the_rise_makes_no_subscriber_deaf(nodes, connect):
+    address = TOPICS[0]
+    away = connect("away")
+    durable(away, address)
+    away.close()
+    exported = nodes.ask("export")
+    (subscription,) = exported["subscription"]
+    # Earlier releases have stored only a pattern.
+    del subscription["filter"]
+    subscription["pattern"] = address.removeprefix("topic://")
+    nodes.raise_level()
+    sender = connect("new").create_sender(address)
+    sender.send(Message("before"))
+    (kept,) = nodes.ask("apply", "-f", "-", stdin=json.dumps(exported))["kept"]
+    assert kept["settings"] == ["filter", "pattern"]
+    sender.send(Message("after"))
+    assert take(durable(connect("away"), address), 2) == ["before", "after"]
 
 
 def test_an_address_without_its_scheme_still_meets_the_one_with_it(nodes, connect):

@@ -12,6 +12,7 @@ mod refusals;
 mod rehearsal;
 mod report;
 mod spellings;
+mod widened_filters;
 
 use std::path::Path;
 

@@ -13,6 +13,7 @@ use phalanx_host::PROTOCOLS;
 use super::added_settings::keep_added;
 use super::memory;
 use super::object_steps::{CONCURRENT_REQUESTS_MAX, ObjectStep};
+use super::widened_filters::keep_widened;
 use crate::command::export;
 use crate::gateway_data::Ownership;
 use crate::object_kinds::{self, title};
@@ -305,6 +306,7 @@ fn completed(
     let mut file = file.clone();
     export::unmask_native(&mut file, current);
     let mut kept = keep_added(&mut file, current, &observed.of_gateways);
+    kept.extend(keep_widened(&mut file, current));
     let mut unknown = file.keep_unknown(current.clone(), exported, &observed.of_gateways, applied);
     for (protocol, definitions) in objects {
         export::unmask_objects(&mut file, protocol.name, definitions);
