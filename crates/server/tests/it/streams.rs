@@ -330,6 +330,17 @@ async fn change_of_leader_ends_streams_and_keeps_leases() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_that_stops_has_the_leader_end_the_streams_that_it_relays() {
+    let mut cluster = orders(v1::QueueSettings::default()).await;
+    let relay = leader_of(&cluster, 1, "orders").await % 3 + 1;
+    let mut consumer = Consumer::attach_soon(&cluster, relay, attach("orders", 1, 1, 1)).await;
+    let (end, ()) = tokio::join!(consumer.end(), cluster.stop(relay));
+    // Only the leader says this. Unlike after a broken connection, the queue then waits for the consumer.
+    let end = end.expect("it is told");
+    assert!(is_retryable(&end) && end.message().contains("the node that relays this stream"), "{end:?}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn deleting_a_queue_ends_its_streams_and_waits() {
     let cluster = orders(v1::QueueSettings::default()).await;
     let mut ann = Consumer::attach_soon(&cluster, 1, attach("orders", 1, 1, 2)).await;

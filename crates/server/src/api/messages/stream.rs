@@ -2,7 +2,7 @@
 //! the leader, and the channel for response frames.
 
 use futures::future::FutureExt as _;
-use futures::stream::{self, StreamExt as _, TryStreamExt as _};
+use futures::stream::{self, Stream, StreamExt as _, TryStreamExt as _};
 use prost::Message;
 use tokio::sync::{mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
@@ -35,7 +35,7 @@ pub async fn relay<Q, A>(
     remote: RemoteLeader,
     rule: &Rule,
     first: Q,
-    inbound: Streaming<Q>,
+    inbound: impl Stream<Item = Result<Q, Status>> + Send + 'static,
 ) -> Result<Response<FrameStream<A>>, Status>
 where
     Q: Message + Send + Sync + 'static,

@@ -19,6 +19,7 @@ mod session;
 
 use std::sync::Arc;
 
+use futures::stream::{self, Stream, StreamExt as _};
 use phalanx_canary::Canary;
 use phalanx_levels::Feature;
 use phalanx_proto::v1;
@@ -28,6 +29,7 @@ use phalanx_state_machine::limits::CONSUMER_NAME_BYTES_MAX;
 use phalanx_state_machine::machine::Selector;
 use phalanx_state_machine::reply::Rejection;
 use tokio::sync::oneshot;
+use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::limits::{LEASE_MS_MAX, WINDOW_BYTES_DEFAULT, WINDOW_MESSAGES_DEFAULT, WINDOW_MESSAGES_MAX};
@@ -76,7 +78,9 @@ pub(in crate::api) async fn consume(
         check_supported(&api.state, Feature::Holds, "held_group or with_credit")?;
     }
     let response = match router::resolve(&api.state, &caller, &namespace, &queue).await? {
-        Route::Remote(remote) => relay(&caller, remote, rule, first, inbound).await?,
+        Route::Remote(remote) => {
+            relay(&caller, remote, rule, first, until_stop(inbound, api.state.stop.clone())).await?
+        }
         Route::Local(local) => {
             first.attach = None;
             // Send the first credit with the attach, which saves a command. That is not possible if the frame
@@ -91,6 +95,16 @@ pub(in crate::api) async fn consume(
     };
     Ok(response
         .map(|frames| api.state.while_allowed((&caller, rule), &queue_target(&namespace, &queue), frames)))
+}
+
+/// The client's frames, until this node stops. A last frame then tells the leader that the client has not gone.
+fn until_stop(
+    inbound: Streaming<v1::ConsumeRequest>,
+    stop: CancellationToken,
+) -> impl Stream<Item = Result<v1::ConsumeRequest, Status>> {
+    let frames = inbound.take_until(stop.clone().cancelled_owned());
+    let last = v1::ConsumeRequest { relay_stops: true, ..v1::ConsumeRequest::default() };
+    frames.chain(stream::iter([Ok(last)]).filter(move |_| std::future::ready(stop.is_cancelled())))
 }
 
 /// Attaches the consumer to a queue that this node leads.

@@ -50,6 +50,9 @@ impl AttachedStream<'_> {
         if frame.attach.is_some() {
             return Err(status::invalid("attach", "only the first frame of a stream may attach"));
         }
+        if frame.relay_stops {
+            return Err(status::unavailable("the node that relays this stream is stopping"));
+        }
         if let Some(window) = frame.window {
             let mut window = Window::from_proto("window", window)?;
             let holder = (self.local.uid, Holder::Consumer(self.attach_request.consumer));
