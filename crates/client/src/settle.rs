@@ -488,6 +488,20 @@ impl Client {
     /// # Errors
     /// Returns an error if the cluster is below feature level 10, or if one of the two queues is unavailable.
     pub async fn record_relay(&self, queue: &str, target_namespace: &str, target: &str) -> Result<(), Error> {
+        self.try_record_relay(queue, target_namespace, target).await.map(drop)
+    }
+
+    /// Like [`Self::record_relay`]. Returns `false` if the cluster has no standby, and so records nothing.
+    ///
+    /// # Errors
+    /// Returns the same errors as [`Self::record_relay`].
+    #[doc(hidden)]
+    pub async fn try_record_relay(
+        &self,
+        queue: &str,
+        target_namespace: &str,
+        target: &str,
+    ) -> Result<bool, Error> {
         let queue = QueueKey { namespace: self.namespace().into(), name: queue.into() };
         let request = v1::SettleRequest {
             namespace: queue.namespace.to_string(),
@@ -504,7 +518,7 @@ impl Client {
                 let request = request.clone();
                 async move { messages_client(&target).settle(request).await }
             });
-        recording.await.map(drop)
+        Ok(!recording.await?.relay_unrecorded)
     }
 }
 
@@ -558,7 +572,7 @@ mod tests {
     fn read(item: SettleItem, result: v1::SettleResult, was_retried: bool) -> SettleOutcome {
         let tokens = Some(v1::TokenRange { first: item.token, last: item.token });
         let answer = v1::SettleOutcome { tokens, result: result.into(), deadline_ms: 0 };
-        let response = v1::SettleResponse { outcomes: vec![answer] };
+        let response = v1::SettleResponse { outcomes: vec![answer], ..Default::default() };
         read_response(&[item], response, was_retried).unwrap()[0].outcome
     }
 
@@ -577,7 +591,8 @@ mod tests {
         let answer = v1::SettleOutcome { tokens, result: v1::SettleResult::Acked.into(), deadline_ms: 0 };
         let read = |tokens: &[u64]| {
             let items: Vec<SettleItem> = tokens.iter().map(|token| SettleItem::ack(*token)).collect();
-            read_response(&items, v1::SettleResponse { outcomes: vec![answer] }, false).map(|all| all.len())
+            read_response(&items, v1::SettleResponse { outcomes: vec![answer], ..Default::default() }, false)
+                .map(|all| all.len())
         };
         assert_eq!(read(&[7, 8]), Ok(2));
         assert!(read(&[7, 9]).unwrap_err().is_outcome_unknown());

@@ -292,6 +292,13 @@ impl Machine {
         self.pending_routes.contains(&route)
     }
 
+    /// Whether the messages of a binding from `sequence` on may include those of a transaction in its topic.
+    #[must_use]
+    pub fn may_transfer_transactional(&self, binding: QueueUid, sequence: Sequence) -> bool {
+        let topic = self.queue(binding).and_then(|binding| self.topic_of(binding));
+        topic.is_some_and(|topic| topic.may_be_transactional(sequence))
+    }
+
     /// How many messages of a transfer the target would accept now, including those that it has already.
     /// `None` if the target is not on this shard, or has no inbox for the binding yet.
     ///

@@ -379,7 +379,7 @@ class Delivery(_message.Message):
     def __init__(self, token: _Optional[int] = ..., sequence: _Optional[int] = ..., attempt: _Optional[int] = ..., deadline_ms: _Optional[int] = ..., enqueued_ms: _Optional[int] = ..., expires_ms: _Optional[int] = ..., redelivery: _Optional[_Union[ReturnReason, str]] = ..., message: _Optional[_Union[Message, _Mapping]] = ..., lease_left_ms: _Optional[int] = ..., group_state: _Optional[bytes] = ...) -> None: ...
 
 class ConsumeRequest(_message.Message):
-    __slots__ = ("attach", "settle", "window", "close", "credit", "grant", "retire")
+    __slots__ = ("attach", "settle", "window", "close", "credit", "grant", "retire", "relay_stops")
     ATTACH_FIELD_NUMBER: _ClassVar[int]
     SETTLE_FIELD_NUMBER: _ClassVar[int]
     WINDOW_FIELD_NUMBER: _ClassVar[int]
@@ -387,6 +387,7 @@ class ConsumeRequest(_message.Message):
     CREDIT_FIELD_NUMBER: _ClassVar[int]
     GRANT_FIELD_NUMBER: _ClassVar[int]
     RETIRE_FIELD_NUMBER: _ClassVar[int]
+    RELAY_STOPS_FIELD_NUMBER: _ClassVar[int]
     attach: ConsumerAttach
     settle: _containers.RepeatedCompositeFieldContainer[SettleItem]
     window: Window
@@ -394,7 +395,8 @@ class ConsumeRequest(_message.Message):
     credit: Credit
     grant: Grant
     retire: bool
-    def __init__(self, attach: _Optional[_Union[ConsumerAttach, _Mapping]] = ..., settle: _Optional[_Iterable[_Union[SettleItem, _Mapping]]] = ..., window: _Optional[_Union[Window, _Mapping]] = ..., close: bool = ..., credit: _Optional[_Union[Credit, _Mapping]] = ..., grant: _Optional[_Union[Grant, _Mapping]] = ..., retire: bool = ...) -> None: ...
+    relay_stops: bool
+    def __init__(self, attach: _Optional[_Union[ConsumerAttach, _Mapping]] = ..., settle: _Optional[_Iterable[_Union[SettleItem, _Mapping]]] = ..., window: _Optional[_Union[Window, _Mapping]] = ..., close: bool = ..., credit: _Optional[_Union[Credit, _Mapping]] = ..., grant: _Optional[_Union[Grant, _Mapping]] = ..., retire: bool = ..., relay_stops: bool = ...) -> None: ...
 
 class Grant(_message.Message):
     __slots__ = ("bytes", "revoke", "release")
@@ -635,10 +637,12 @@ class RelayTarget(_message.Message):
     def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ...) -> None: ...
 
 class SettleResponse(_message.Message):
-    __slots__ = ("outcomes",)
+    __slots__ = ("outcomes", "relay_unrecorded")
     OUTCOMES_FIELD_NUMBER: _ClassVar[int]
+    RELAY_UNRECORDED_FIELD_NUMBER: _ClassVar[int]
     outcomes: _containers.RepeatedCompositeFieldContainer[SettleOutcome]
-    def __init__(self, outcomes: _Optional[_Iterable[_Union[SettleOutcome, _Mapping]]] = ...) -> None: ...
+    relay_unrecorded: bool
+    def __init__(self, outcomes: _Optional[_Iterable[_Union[SettleOutcome, _Mapping]]] = ..., relay_unrecorded: bool = ...) -> None: ...
 
 class SettleOutcome(_message.Message):
     __slots__ = ("tokens", "result", "deadline_ms")

@@ -327,7 +327,7 @@ impl Messages for Node {
         let fault = cluster.lock().settle_faults.pop_front().unwrap_or(Fault::None);
         self.respond_with_fault(fault, || {
             let outcomes = cluster.with(|queue| queue.settle(&request.consumer_id, request.items));
-            v1::SettleResponse { outcomes }
+            v1::SettleResponse { outcomes, ..Default::default() }
         })
         .await
     }

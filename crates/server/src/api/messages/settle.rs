@@ -47,9 +47,10 @@ pub(in crate::api) async fn settle(
     let queue = convert::queue_name("queue", &request.queue)?;
     let consumer = convert::id("consumer_id", &request.consumer_id)?;
     if let Some(target) = &request.relayed_to {
-        Box::pin(record_relay(&api.state, namespace, queue, target)).await?;
+        let is_recorded = Box::pin(record_relay(&api.state, namespace, queue, target)).await?;
         if request.items.is_empty() {
-            return Ok(Response::new(v1::SettleResponse::default()));
+            let response = v1::SettleResponse { outcomes: Vec::new(), relay_unrecorded: !is_recorded };
+            return Ok(Response::new(response));
         }
     }
     let items = items_from_proto(&request.items)?;
@@ -77,23 +78,24 @@ pub(in crate::api) async fn settle(
 }
 
 /// Records that the queue's shard depends on the shards of a relay's target. A relay sends a message on and
-/// then acknowledges it, and a standby must not apply that ack before the send.
+/// then acknowledges it, and a standby must not apply that ack before the send. Returns `false` if the cluster
+/// records no dependencies.
 async fn record_relay(
     state: &NodeState,
     namespace: &str,
     queue: &str,
     target: &v1::RelayTarget,
-) -> Result<(), Status> {
+) -> Result<bool, Status> {
     check_supported(state, Feature::Dependencies, "relayed_to")?;
     let target_namespace = convert::namespace(&target.namespace)?;
     let target_name = convert::queue_name("relayed_to.name", &target.name)?;
     if !dependencies::are_recorded(state) {
-        return Ok(());
+        return Ok(false);
     }
     // Ask the catalog's leader, because this node's copy may not know yet that one of the queues has moved.
     let source = router::find_queue_at_leader(state, namespace, queue).await?;
     let target = match router::find_queue_at_leader(state, target_namespace, target_name).await {
-        Err(error) if status::has_reason(&error, Reason::QueueNotFound) => return Ok(()),
+        Err(error) if status::has_reason(&error, Reason::QueueNotFound) => return Ok(true),
         found => found?,
     };
     let mut shards = BTreeSet::from([target.group]);
@@ -105,7 +107,7 @@ async fn record_relay(
         shards.extend(part.migration.map(|migration| migration.shard));
     }
     let recorded = shards.into_iter().map(|shard| dependencies::record(state, source.group, shard));
-    futures::future::try_join_all(recorded).await.map(drop)
+    futures::future::try_join_all(recorded).await.map(|_| true)
 }
 
 /// Submits the settle on the leader, and updates the caller's quota of messages in flight.
@@ -127,6 +129,7 @@ async fn serve(
             });
             allowance.extend_leases(local.uid, extended);
             Ok(v1::SettleResponse {
+                relay_unrecorded: false,
                 outcomes: outcomes_to_proto(&outcomes, local.replica.clock.wall_clock()),
             })
         }

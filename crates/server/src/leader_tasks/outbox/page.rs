@@ -81,6 +81,12 @@ pub(super) async fn transfer_page(
     transfer.messages.truncate(fitting);
     transfer.refusal_is_final = refusal_is_final;
     let sequences: Vec<u64> = transfer.messages.iter().map(|message| message.sequence).collect();
+    let first = sequences.first().copied().unwrap_or_default();
+    if !is_from_queue && replica.group.read(|machine| machine.may_transfer_transactional(route.source, first))
+    {
+        // A standby must not have these messages in the target while a promotion would abort them.
+        dependencies::record(state, group, replica.id()).boxed().await?;
+    }
     let through = match send_page(state, replica, group, transfer).await {
         Err(error) if status::has_reason(&error, Reason::QueueFull) && is_given_up(replica, route.source) => {
             return park_undeliverable(replica, route, Vec::new()).await;

@@ -159,6 +159,11 @@ impl Queue {
         first_open.copied().unwrap_or(self.messages.next_sequence())
     }
 
+    /// Whether a message may belong to a transaction.
+    pub(crate) fn may_be_transactional(&self, sequence: Sequence) -> bool {
+        self.record_log().is_some_and(|log| sequence < log.row.transactional_end)
+    }
+
     /// Whether a live message is a marker, or belongs to an aborted transaction.
     pub(crate) fn is_void(&self, sequence: Sequence) -> bool {
         let Some(log) = self.record_log().filter(|log| sequence < log.row.transactional_end) else {

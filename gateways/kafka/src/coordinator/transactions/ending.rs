@@ -11,7 +11,7 @@ use tokio::sync::OwnedMutexGuard;
 use tokio::time::{MissedTickBehavior, interval};
 
 use super::transitions::FIRST_NUMBER;
-use super::{ProducerClaim, Transaction, markers, unavailable};
+use super::{ProducerClaim, Transaction, markers, standby_order, unavailable};
 use crate::codec::ErrorCode;
 use crate::coordinator::Coordinator;
 use crate::coordinator::rows::TransactionPhase::{Aborted, Aborting, Committed, Committing, Open};
@@ -81,6 +81,9 @@ impl Coordinator {
         let mut stage_end = 0;
         if row.is_staged() {
             stage_end = stage::end_offset(gateway, row).await.map_err(|error| unavailable(&row.id, error))?;
+        } else if ending.commits {
+            let ordered = Box::pin(standby_order::journal_after_partitions(gateway, row)).await;
+            ordered.map_err(|error| unavailable(&row.id, error))?;
         }
         self.change(&row.id, |Transaction { row, .. }| {
             if row.phase() != Open {

@@ -9,14 +9,13 @@ use phalanx_client::{AppendBatch, Error, LogMarker, LogProducer, unix_ms};
 use phalanx_levels::Feature;
 use tokio::time::sleep;
 
-use super::unavailable;
+use super::{standby_order, unavailable};
 use crate::api::in_order;
 use crate::codec::ErrorCode;
 use crate::coordinator::Coordinator;
 use crate::coordinator::rows::{TransactionPhase, TransactionRow};
 use crate::error::ok_if_missing;
 use crate::gateway::GatewayState;
-use crate::topics::partition_name;
 
 /// Time between two searches for orphans.
 const ORPHANS_INTERVAL: Duration = Duration::from_secs(600);
@@ -25,18 +24,18 @@ const ORPHANS_RETRY_PAUSE: Duration = Duration::from_secs(10);
 
 /// Writes the markers of a transaction whose end is decided and stored.
 pub(super) async fn write_all(gateway: &GatewayState, row: &TransactionRow) -> Result<(), Error> {
-    let outcome =
-        if row.phase() == TransactionPhase::Committing { LogMarker::Commit } else { LogMarker::Abort };
+    let commits = row.phase() == TransactionPhase::Committing;
+    let outcome = if commits { LogMarker::Commit } else { LogMarker::Abort };
     let marker = AppendBatch::marker(row.producer_id as u64, row.epoch as u32, row.number, outcome);
-    let mut writes = Vec::new();
-    for topic in &row.topics {
-        for partition in &topic.partitions {
-            let log =
-                if topic.is_native { topic.name.clone() } else { partition_name(&topic.name, *partition) };
-            writes.push(write(gateway, log, &marker));
-        }
+    if commits {
+        Box::pin(standby_order::partitions_after_journal(gateway, row)).await?;
     }
-    in_order(writes).await.into_iter().collect()
+    let writes: Vec<_> = row.logs().into_iter().map(|log| write(gateway, log, &marker)).collect();
+    in_order(writes).await.into_iter().collect::<Result<(), Error>>()?;
+    if commits {
+        Box::pin(standby_order::journal_after_partitions(gateway, row)).await?;
+    }
+    Ok(())
 }
 
 /// Writes a marker to one partition. Succeeds if the partition was deleted.

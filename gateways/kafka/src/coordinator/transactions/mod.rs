@@ -11,6 +11,7 @@ mod ids;
 mod markers;
 mod opening;
 pub(crate) mod peers;
+mod standby_order;
 mod transitions;
 
 use std::sync::Arc;

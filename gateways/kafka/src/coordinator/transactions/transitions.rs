@@ -6,6 +6,7 @@ use phalanx_client::unix_ms;
 
 use super::{ProducerClaim, new_producer_id};
 use crate::coordinator::rows::{TransactionPhase, TransactionRow, TransactionTopicRow};
+use crate::topics::partition_name;
 use crate::upgrade::stage;
 
 /// Beyond this epoch a producer gets a new id. It leaves room for one more bump by a timeout.
@@ -16,6 +17,16 @@ pub(super) const FIRST_NUMBER: u64 = 1;
 impl TransactionRow {
     pub(crate) fn stage(&self) -> String {
         stage::log_name(&self.id, self.producer_id, self.epoch as i16)
+    }
+
+    /// The names of the logs that the transaction writes to. A staged one has none.
+    pub(super) fn logs(&self) -> Vec<String> {
+        let log = |topic: &TransactionTopicRow, partition: i32| {
+            if topic.is_native { topic.name.clone() } else { partition_name(&topic.name, partition) }
+        };
+        let of_topics =
+            self.topics.iter().map(|topic| topic.partitions.iter().map(move |index| log(topic, *index)));
+        of_topics.flatten().collect()
     }
 
     /// Whether the transaction's outcome is decided, but may not have reached all partitions.
