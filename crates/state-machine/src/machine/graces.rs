@@ -32,23 +32,23 @@ impl Machine {
         self.queue(uid).map(|queue| queue.other_processes(consumer, self.level)).unwrap_or_default()
     }
 
-    /// The node processes for whose consumers the open queues wait, each with those queues. Scans every queue
-    /// of the shard.
+    /// The node processes for whose absent consumers the open queues wait, each with those queues. Scans
+    /// every queue of the shard.
     #[must_use]
     pub fn awaited_processes(&self) -> BTreeMap<NodeProcess, BTreeSet<QueueUid>> {
         let mut processes: BTreeMap<NodeProcess, BTreeSet<QueueUid>> = BTreeMap::new();
         for (uid, queue) in &self.queues {
-            for (_, process) in queue.awaited_of_processes().filter(|_| !self.is_closed_or_moved(*uid)) {
+            for (_, process) in queue.absent_of_processes().filter(|_| !self.is_closed_or_moved(*uid)) {
                 processes.entry(process).or_default().insert(*uid);
             }
         }
         processes
     }
 
-    /// Whether an open queue waits for a consumer of a node's process.
+    /// Whether an open queue waits for a consumer of a node's process that is not back yet.
     #[must_use]
     pub fn awaits_process(&self, uid: QueueUid) -> bool {
-        self.queue(uid).is_some_and(|queue| queue.awaited_of_processes().next().is_some())
+        self.queue(uid).is_some_and(|queue| queue.absent_of_processes().next().is_some())
             && !self.is_closed_or_moved(uid)
     }
 

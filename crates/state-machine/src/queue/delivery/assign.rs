@@ -93,7 +93,7 @@ impl Queue {
     fn distribute_run(&mut self, context: &mut ApplyContext<'_>, offered: Run, first: u64) {
         let run = if offered.is_single() {
             offered
-        } else if self.consumers.has_waits() {
+        } else if self.consumers.has_absent() {
             // A rotation would go on to consumers that an absent one outranks.
             offered.take(1)
         } else {

@@ -8,9 +8,10 @@
 //! - While the consumer is *absent*, it keeps its place as the single active consumer, lower priorities get
 //!   no unreserved message, and its free window counts as room for sends.
 //!
-//! A consumer is *back* when it has a stream and has named its credit. If it then cannot take all that is
-//! overdue or beyond a limit, the wait goes on while it keeps settling. The sends that have waited
-//! may also arrive after it, in one burst. So a queue that would drop them waits a little longer.
+//! A consumer is *back* when it has a stream and has named its credit. The wait then goes on for
+//! [`LATE_SENDS_MS`]: the sends that have waited may arrive after it, in one burst, and the leader has yet to
+//! match its selector. It goes on further while messages are overdue or beyond a limit, and the consumer
+//! keeps settling. The wait for a consumer that is back holds up no delivery and no call.
 //!
 //! Invariants: messages are assigned once more before a wait ends. No wait lasts for more than
 //! [`PRESENCE_WAIT_MS`] after the queue could be reached again.
@@ -62,14 +63,16 @@ impl Queue {
         self.consumers.set_wait(number, Some(WaitRow { is_back: true, ..wait }));
         self.assign(context);
         let now_ms = context.now_ms;
-        let consumer = self.consumers.get(number).filter(|consumer| consumer.is_consuming());
-        let wanted_ms = match consumer.map(|consumer| consumer.fits(0)) {
-            Some(false) if self.has_spared_messages(now_ms) => now_ms.saturating_add(CATCH_UP_MS),
-            Some(true) if !wait.is_back && self.drops_bursts() => now_ms.saturating_add(LATE_SENDS_MS),
-            _ => now_ms,
+        let wanted_ms = if self.consumers.get(number).is_none_or(|consumer| !consumer.is_consuming()) {
+            now_ms
+        } else if !wait.is_back {
+            now_ms.saturating_add(LATE_SENDS_MS)
+        } else if self.has_spared_messages(now_ms) {
+            wait.until_ms.max(now_ms.saturating_add(CATCH_UP_MS))
+        } else {
+            wait.until_ms
         };
-        let promised_ms = if wait.is_back && consumer.is_some() { wait.until_ms } else { now_ms };
-        let until_ms = wanted_ms.max(promised_ms).min(wait.since_ms.saturating_add(PRESENCE_WAIT_MS));
+        let until_ms = wanted_ms.min(wait.since_ms.saturating_add(PRESENCE_WAIT_MS));
         let rest = (until_ms > now_ms).then_some(WaitRow { until_ms, is_back: true, ..wait });
         self.consumers.set_wait(number, rest);
         self.refresh_consumers();
@@ -94,9 +97,11 @@ impl Queue {
 
     /// Ends the waits for all consumers of the process that `id` names.
     pub(in crate::queue) fn end_waits_of_process(&mut self, context: &mut ApplyContext<'_>, id: Id128) {
-        let process = NodeProcess::of(id);
-        let own = self.awaited_of_processes().filter(|(_, other)| Some(*other) == process);
-        let numbers: Vec<u64> = own.map(|(number, _)| number).collect();
+        let Some(process) = NodeProcess::of(id) else { return };
+        let is_own = |number: &u64| {
+            self.consumers.get(*number).is_some_and(|one| NodeProcess::of(one.id) == Some(process))
+        };
+        let numbers: Vec<u64> = self.consumers.waits().map(|(_, number)| number).filter(is_own).collect();
         self.end_waits(context, &numbers);
     }
 
@@ -115,26 +120,15 @@ impl Queue {
         self.refresh_consumers();
     }
 
-    /// The awaited consumers whose ids name a process, each by its number and with that process.
-    pub(crate) fn awaited_of_processes(&self) -> impl Iterator<Item = (u64, NodeProcess)> {
-        let with_process = |(_, number)| Some((number, NodeProcess::of(self.consumers.get(number)?.id)?));
-        self.consumers.waits().filter_map(with_process)
+    /// The absent consumers whose ids name a process, each by its number and with that process.
+    pub(crate) fn absent_of_processes(&self) -> impl Iterator<Item = (u64, NodeProcess)> {
+        self.consumers.absent().filter_map(|(number, one)| Some((number, NodeProcess::of(one.id)?)))
     }
 
     /// How many of the ready messages would be in flight if no consumer were absent.
     #[inline]
     pub(in crate::queue) fn room_of_absent(&self) -> u64 {
         self.consumers.absent_room(if self.settings().single_active { 1 } else { ROOM_CONSUMERS_MAX })
-    }
-
-    /// Whether the settings may drop the part of a burst that the windows of the consumers cannot take.
-    fn drops_bursts(&self) -> bool {
-        let settings = self.settings();
-        let has_limit = settings.length_max > 0
-            || settings.bytes_max > 0
-            || settings.ready_limit().is_some()
-            || settings.ready_bytes_limit().is_some();
-        (1..=PRESENCE_WAIT_MS).contains(&settings.ttl_ms) || (has_limit && self.evicts_oldest())
     }
 
     /// Whether messages would expire or be evicted if the queue waited for nobody.

@@ -47,7 +47,7 @@ impl Queue {
     pub(crate) fn info(&self, topic: Option<&Self>) -> QueueInfo {
         let numbers = self.numbers(topic);
         // The leader stops waiting for a process that is gone, so an awaited consumer of a process is there.
-        let awaited: BTreeSet<u64> = self.awaited_of_processes().map(|(number, _)| number).collect();
+        let awaited: BTreeSet<u64> = self.absent_of_processes().map(|(number, _)| number).collect();
         let best = self.consumers.best_present().filter(|best| awaited.contains(best));
         let best = best.or_else(|| self.consumers.best_attached());
         // Streams attach only while there are fewer consumers than this, so all of them are listed.

@@ -1,6 +1,6 @@
 //! The wait for consumers whose streams a new term has ended.
 
-use phalanx_state_machine::command::{CommandKind, Overflow};
+use phalanx_state_machine::command::CommandKind;
 use phalanx_state_machine::ids::Id128;
 use phalanx_state_machine::limits::{CATCH_UP_MS, LATE_SENDS_MS, PRESENCE_WAIT_MS};
 use phalanx_state_machine::reply::Reply;
@@ -86,27 +86,14 @@ impl Queue {
         let is_at_stake = self.messages.iter().any(|message| message.has_expired(now_ms))
             || self.exceeds_ready_max()
             || self.oldest_beyond_size().is_some();
-        let is_full = self.consumer(id).is_some_and(|one| !self.has_room(one, 0));
-        let mut until_ms = if wait.is_back { wait.until_ms } else { now_ms };
-        if is_full && is_at_stake {
+        let mut until_ms = if wait.is_back { wait.until_ms } else { now_ms + LATE_SENDS_MS };
+        if is_at_stake {
             until_ms = until_ms.max(now_ms + CATCH_UP_MS);
-        } else if !is_full && !wait.is_back && self.drops_bursts() {
-            until_ms = now_ms + LATE_SENDS_MS;
         }
         let until_ms = until_ms.min(wait.since_ms + PRESENCE_WAIT_MS);
         let goes_on = until_ms > now_ms && self.consumer(id).is_some_and(|one| !one.retired);
         self.consumer_mut(id).wait = goes_on.then_some(Wait { until_ms, is_back: true, ..wait });
         Ok(())
-    }
-
-    fn drops_bursts(&self) -> bool {
-        let settings = &self.settings;
-        let has_limit = settings.length_max > 0
-            || settings.bytes_max > 0
-            || settings.ready_max > 0
-            || settings.ready_max_zero;
-        (1..=PRESENCE_WAIT_MS).contains(&settings.ttl_ms)
-            || (has_limit && settings.overflow() != Overflow::Reject)
     }
 
     fn end_waits(&mut self, now_ms: u64, effects: &mut Effects, ends: impl Fn(&Consumer) -> bool) -> Check {

@@ -2,15 +2,15 @@
 
 use phalanx_levels::Feature;
 use phalanx_state_machine::command::{
-    Attach, CommandKind, Credit, Detach, DetachWait, HandOver, HandOverStep, Overflow, QueueSettings, Send,
-    SetCredit,
+    AssignSelected, Attach, CommandKind, Credit, DeliveryOptions, Detach, DetachWait, HandOver, HandOverStep,
+    NewMessage, Overflow, QueueSettings, SelectedMessages, Send, SetCredit,
 };
 use phalanx_state_machine::ids::Id128;
 use phalanx_state_machine::limits::{CATCH_UP_MS, LATE_SENDS_MS, PRESENCE_WAIT_MS};
 use phalanx_state_machine::machine::NodeProcess;
 use phalanx_state_machine::reply::Reply;
 
-use super::scenario::{Scenario, UID, id, message};
+use super::scenario::{Received, Scenario, UID, id, message};
 
 /// The settings under which a queue drops what no consumer has room for.
 fn lossy_settings() -> [QueueSettings; 3] {
@@ -28,6 +28,29 @@ fn stream(consumer: Id128, incarnation: u64) -> Attach {
 
 fn hand_over(step: HandOverStep) -> CommandKind {
     CommandKind::HandOver(HandOver { uid: UID, migration_id: 100, step: step.into(), ..HandOver::default() })
+}
+
+fn selective(who: &str, incarnation: u64) -> Attach {
+    Attach { selective: true, ..stream(id(who), incarnation) }
+}
+
+/// Names messages for the second stream of a consumer with a selector, as the leader does.
+fn select(queue: &mut Scenario, now_ms: u64, who: &str, sequences: &[u64]) -> Received {
+    let streams = vec![SelectedMessages { consumer: id(who), incarnation: 2, sequences: sequences.to_vec() }];
+    queue.at(now_ms).apply(CommandKind::AssignSelected(AssignSelected { uid: UID, streams, unseen_from: 0 }));
+    queue.delivered(who)
+}
+
+fn send_with(body: &str, options: DeliveryOptions) -> Send {
+    Send {
+        messages: vec![NewMessage { options: Some(Box::new(options)), ..message(body) }],
+        ..Send::default()
+    }
+}
+
+/// The id of a consumer that names a process of this node.
+fn of_node(node: u128) -> Id128 {
+    Id128::from_bytes(((0xf9c0_6e5d << 96) | (node << 80) | 1).to_be_bytes())
 }
 
 /// A queue with a consumer whose stream a new term has ended at 10, and with two messages from after that.
@@ -105,9 +128,9 @@ fn a_small_window_gets_what_has_waited_for_as_long_as_it_keeps_settling() {
     let mut queue = interrupted(QueueSettings { ttl_ms: 1, ..QueueSettings::default() });
     queue.at(20).send(&["c"]);
     let first = queue.at(100).attach("ann", 2, 1).expect(&["a"]);
-    queue.at(99 + CATCH_UP_MS).ack("ann", &first);
+    queue.at(99 + LATE_SENDS_MS).ack("ann", &first);
     let second = queue.delivered("ann").expect(&["b"]);
-    queue.at(99 + 2 * CATCH_UP_MS).ack("ann", &second);
+    queue.at(99 + LATE_SENDS_MS + CATCH_UP_MS).ack("ann", &second);
     queue.delivered("ann").expect_empty();
     assert_eq!(queue.info().expired_total, 1);
 }
@@ -176,7 +199,6 @@ fn an_absent_consumer_holds_up_none_of_its_own_priority() {
 
 #[test]
 fn a_consumer_of_a_process_is_listed_until_the_leader_gives_up_on_that_process() {
-    let of_node = |node: u128| Id128::from_bytes(((0xf9c0_6e5d << 96) | (node << 80) | 1).to_be_bytes());
     let give_up = |node| CommandKind::Detach(NodeProcess::of(of_node(node)).unwrap().end_waits(UID));
     let mut queue = Scenario::new();
     queue.at(0).attach_as(stream(of_node(2), 1));
@@ -188,4 +210,74 @@ fn a_consumer_of_a_process_is_listed_until_the_leader_gives_up_on_that_process()
     queue.at(12).apply(give_up(2));
     assert!(!queue.machine.awaits_process(UID) && !queue.info().consumers[0].is_attached);
     assert_eq!(queue.info().leased_count, 1);
+}
+
+#[test]
+fn a_late_burst_is_kept_for_a_consumer_that_returns_with_a_full_window() {
+    let slow_ttl = QueueSettings { ttl_ms: 200, ..QueueSettings::default() };
+    // A message in flight counts towards `length_max`, so that queue would reject the burst.
+    let [fast_ttl, by_ready_count, _] = lossy_settings();
+    for settings in [fast_ttl, slow_ttl, by_ready_count] {
+        let mut queue = Scenario::with(settings);
+        queue.at(0).attach("ann", 1, 1);
+        queue.at(10).term(2);
+        queue.at(15).send(&["a"]);
+        let mut tokens = queue.at(20).attach("ann", 2, 1).expect(&["a"]);
+        queue.at(30).send(&["b", "c", "d"]);
+        for body in ["b", "c", "d"] {
+            queue.at(19 + LATE_SENDS_MS).ack("ann", &tokens);
+            tokens = queue.delivered("ann").expect(&[body]);
+        }
+    }
+}
+
+#[test]
+fn a_late_burst_with_times_to_live_of_its_own_is_kept() {
+    let mut queue = Scenario::new();
+    queue.at(0).attach("ann", 1, 1);
+    queue.at(10).term(2);
+    queue.at(20).attach("ann", 2, 1);
+    queue.at(30).send(&["a"]);
+    let first = queue.delivered("ann").expect(&["a"]);
+    queue.at(30).send_as(send_with("b", DeliveryOptions { ttl_ms: 1, ..DeliveryOptions::default() }));
+    queue.at(100).ack("ann", &first);
+    queue.delivered("ann").expect(&["b"]);
+}
+
+#[test]
+fn a_consumer_with_a_selector_gets_what_has_waited_for_it() {
+    let mut queue = Scenario::new();
+    queue.at(0).attach_as(selective("ann", 1));
+    queue.at(10).term(2);
+    queue.at(20).send_as(send_with("a", DeliveryOptions { ttl_ms: 100, ..DeliveryOptions::default() }));
+    queue.at(320).attach_as(selective("ann", 2)).1.expect_empty();
+    select(&mut queue, 325, "ann", &[1]).expect(&["a"]);
+}
+
+#[test]
+fn a_consumer_with_a_selector_catches_up_for_as_long_as_it_keeps_settling() {
+    let mut queue = Scenario::new().ttl_ms(1);
+    queue.at(0).attach_as(selective("ann", 1));
+    queue.at(10).term(2);
+    queue.at(20).send(&["a"; 8]);
+    queue.at(30).attach_as(Attach { window_messages: 1, ..selective("ann", 2) });
+    for sequence in 1..=8 {
+        let now_ms = sequence * (CATCH_UP_MS - 50);
+        let tokens = select(&mut queue, now_ms, "ann", &[sequence]).expect(&["a"]);
+        queue.at(now_ms + 1).ack("ann", &tokens);
+    }
+}
+
+#[test]
+fn a_consumer_that_is_back_holds_up_neither_calls_nor_lower_priorities() {
+    let higher = |incarnation| Attach { priority: 5, window_messages: 1, ..stream(of_node(2), incarnation) };
+    let mut queue = Scenario::new().ttl_ms(1);
+    queue.at(0).attach_as(higher(1));
+    queue.at(10).term(2);
+    queue.at(20).attach_as(higher(2));
+    assert_eq!(queue.machine.next_due_ms(), Some(20 + LATE_SENDS_MS));
+    assert!(!queue.machine.awaits_process(UID) && queue.machine.awaited_processes().is_empty());
+    queue.at(21).attach("bob", 1, 8);
+    queue.at(22).send(&["a", "b", "c"]);
+    queue.delivered("bob").expect(&["b", "c"]);
 }

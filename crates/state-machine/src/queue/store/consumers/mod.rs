@@ -174,7 +174,7 @@ impl Consumers {
             matches!(one.phase, ConsumerPhase::Unary(_)) && (one.in_flight > 0 || one.window_messages == 0)
         };
         let retired_count = self.attached.iter().rev().take_while(|(is_retired, ..)| *is_retired).count();
-        let absent_count = self.absent().filter(|one| !one.attached()).count();
+        let absent_count = self.absent().filter(|(_, one)| !one.attached()).count();
         self.attached.len() - retired_count + absent_count + others.filter(polls).count()
     }
 

@@ -87,7 +87,7 @@ impl Consumers {
 
     /// How many more messages the first `consumers_max` absent consumers had room for.
     pub(in crate::queue) fn absent_room(&self, consumers_max: usize) -> u64 {
-        let room = |one: &Consumer| match one.phase {
+        let room = |(_, one): (u64, &Consumer)| match one.phase {
             ConsumerPhase::Detached(_) if one.credit.is_some() => one.free_messages(),
             // A new stream has not named its credit yet.
             _ => one.window_messages.saturating_sub(one.in_flight).into(),
@@ -95,8 +95,15 @@ impl Consumers {
         self.absent().take(consumers_max).map(room).sum()
     }
 
-    pub(super) fn absent(&self) -> impl Iterator<Item = &Consumer> {
-        self.waits.iter().flat_map(|waits| &waits.absent).filter_map(|(.., number)| self.get(*number))
+    /// The absent consumers and their numbers, the highest priority first.
+    pub(in crate::queue) fn absent(&self) -> impl Iterator<Item = (u64, &Consumer)> {
+        let keys = self.waits.iter().flat_map(|waits| &waits.absent);
+        keys.filter_map(|(.., number)| Some((*number, self.get(*number)?)))
+    }
+
+    #[inline]
+    pub(in crate::queue) fn has_absent(&self) -> bool {
+        self.first_absent().is_some()
     }
 
     #[inline]
