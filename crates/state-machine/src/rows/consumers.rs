@@ -121,6 +121,9 @@ pub struct WaitRow {
     /// The consumer has its stream and its credit again, and is working off what waited for it.
     #[prost(bool, tag = "3")]
     pub is_back: bool,
+    /// Machine time beyond which catching up does not extend the wait.
+    #[prost(uint64, tag = "4")]
+    pub limit_ms: TimestampMs,
 }
 
 /// The hold of a consumer on an ordering group. Stored.

@@ -40,6 +40,7 @@ pub(crate) fn shifted(table: Table, value: &Bytes, by_ms: i64) -> Result<Bytes, 
             if let Some(wait) = &mut row.wait {
                 shift(&mut wait.since_ms);
                 shift(&mut wait.until_ms);
+                shift(&mut wait.limit_ms);
             }
         }),
         Table::Dedup | Table::SendRequests | Table::ReceiveRequests => {

@@ -53,8 +53,9 @@ impl Queue {
         // What an unfinished wait has kept stays, but a series of waits must not stop expiry forever.
         let earliest_ms = now_ms.saturating_sub(PRESENCE_WAIT_MS);
         let since_ms = self.consumers.wait_of(number).map_or(now_ms, |wait| wait.since_ms.max(earliest_ms));
-        let until_ms = grace_end_ms.min(now_ms.saturating_add(PRESENCE_WAIT_MS));
-        self.consumers.set_wait(number, Some(WaitRow { since_ms, until_ms, is_back: false }));
+        let limit_ms = now_ms.saturating_add(PRESENCE_WAIT_MS);
+        let until_ms = grace_end_ms.min(limit_ms);
+        self.consumers.set_wait(number, Some(WaitRow { since_ms, until_ms, is_back: false, limit_ms }));
     }
 
     /// Notes that an awaited consumer is back, or has made room since then.
@@ -72,7 +73,7 @@ impl Queue {
         } else {
             wait.until_ms
         };
-        let until_ms = wanted_ms.min(wait.since_ms.saturating_add(PRESENCE_WAIT_MS));
+        let until_ms = wanted_ms.min(wait.limit_ms);
         let rest = (until_ms > now_ms).then_some(WaitRow { until_ms, is_back: true, ..wait });
         self.consumers.set_wait(number, rest);
         self.refresh_consumers();

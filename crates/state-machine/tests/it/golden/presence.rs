@@ -12,6 +12,6 @@ fn golden_presence() {
     let detach = |wait: DetachWait| Detach { wait: wait.into(), ..Detach::default() };
     check("option-detach-begin-wait", &detach(DetachWait::Begin));
     check("option-detach-end-waits", &detach(DetachWait::EndForProcess));
-    let wait = Some(Box::new(WaitRow { since_ms: 1, until_ms: 2, is_back: true }));
+    let wait = Some(Box::new(WaitRow { since_ms: 1, until_ms: 2, is_back: true, limit_ms: 3 }));
     check("row-consumer-wait", &ConsumerRow { wait, ..ConsumerRow::default() });
 }

@@ -13,14 +13,16 @@ pub struct Wait {
     pub since_ms: u64,
     pub until_ms: u64,
     pub is_back: bool,
+    pub limit_ms: u64,
 }
 
 impl Consumer {
     /// Its stream ends at `now_ms`, and its grace period at `grace_end_ms`.
     pub fn begin_wait(&mut self, now_ms: u64, grace_end_ms: u64) {
         let since_ms = self.wait.map_or(now_ms, |wait| wait.since_ms.max(now_ms - PRESENCE_WAIT_MS));
-        let until_ms = grace_end_ms.min(now_ms + PRESENCE_WAIT_MS);
-        self.wait = Some(Wait { since_ms, until_ms, is_back: false });
+        let limit_ms = now_ms + PRESENCE_WAIT_MS;
+        let until_ms = grace_end_ms.min(limit_ms);
+        self.wait = Some(Wait { since_ms, until_ms, is_back: false, limit_ms });
     }
 
     pub fn is_absent(&self) -> bool {
@@ -90,7 +92,7 @@ impl Queue {
         if is_at_stake {
             until_ms = until_ms.max(now_ms + CATCH_UP_MS);
         }
-        let until_ms = until_ms.min(wait.since_ms + PRESENCE_WAIT_MS);
+        let until_ms = until_ms.min(wait.limit_ms);
         let goes_on = until_ms > now_ms && self.consumer(id).is_some_and(|one| !one.retired);
         self.consumer_mut(id).wait = goes_on.then_some(Wait { until_ms, is_back: true, ..wait });
         Ok(())

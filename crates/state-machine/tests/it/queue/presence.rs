@@ -281,3 +281,20 @@ fn a_consumer_that_is_back_holds_up_neither_calls_nor_lower_priorities() {
     queue.at(22).send(&["a", "b", "c"]);
     queue.delivered("bob").expect(&["b", "c"]);
 }
+
+#[test]
+fn a_long_move_leaves_the_whole_time_to_catch_up() {
+    let mut queue = Scenario::new().ttl_ms(1);
+    queue.at(0).attach("ann", 1, 1);
+    queue.at(10).apply(hand_over(HandOverStep::Close));
+    queue.at(5_000).apply(hand_over(HandOverStep::Reopen));
+    queue.at(5_001).send(&["a"; 40]);
+    let mut tokens = queue.at(5_030).attach("ann", 2, 1).expect(&["a"]);
+    queue.restart();
+    for now_ms in (5_200..5_000 + PRESENCE_WAIT_MS).step_by(200) {
+        queue.at(now_ms).ack("ann", &tokens);
+        tokens = queue.delivered("ann").expect(&["a"]);
+    }
+    queue.at(5_000 + PRESENCE_WAIT_MS).tick();
+    assert_eq!(queue.info().ready_count, 0, "but no more than that");
+}

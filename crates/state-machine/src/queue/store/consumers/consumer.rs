@@ -360,7 +360,10 @@ impl Consumer {
             digest::words(161, &[number, limit.messages, limit.bytes, used.messages, used.bytes])
         });
         let wait = self.wait.as_deref().map_or(0, |wait| {
-            digest::words(990, &[number, wait.since_ms, wait.until_ms, u64::from(wait.is_back)])
+            digest::words(
+                990,
+                &[number, wait.since_ms, wait.until_ms, u64::from(wait.is_back), wait.limit_ms],
+            )
         });
         (head
             ^ wait
