@@ -44,8 +44,8 @@ pub use groups::{AckOrder, GroupMode};
 pub use headers::{HeaderChange, HeaderChanges};
 pub use holds::{HeldState, Hold, HoldAction, PullWaiting};
 pub use journal::{
-    CatchUp, JournalChange, JournalEntry, JournalForget, JournalResult, JournalStep, JournalSubscription,
-    JournalSweep, MoveProof,
+    CatchUp, JournalAwait, JournalChange, JournalEntry, JournalForget, JournalResult, JournalStep,
+    JournalSubscription, JournalSweep, MoveProof,
 };
 pub use lifetime::{EndIf, Redeclare};
 pub use logs::{Append, AppendBatch, IfLatest, Marker, MessageRecords, ProducerSequence, TrimTopic};

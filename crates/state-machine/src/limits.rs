@@ -56,6 +56,9 @@ pub const RECEIPT_WAIT_MS: u64 = 5_000;
 pub const NEW_TERM_GRACE_MS: u64 = 4_000;
 /// How long a consumer counts as present after the cluster has ended its stream, ms.
 pub const PRESENCE_WAIT_MS: u64 = 4_000;
+/// How long before the start of a wait a message may have expired and still be kept, ms. It covers a move or
+/// an election, but neither a long outage nor an endless series of waits.
+pub const OVERDUE_KEPT_MS: u64 = 30_000;
 /// How long a consumer that is back may take to make room for more of the messages that waited for it, ms.
 pub const CATCH_UP_MS: u64 = 250;
 /// How long after the return of a consumer the sends that have waited with it are still expected, ms. It

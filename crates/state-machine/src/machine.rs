@@ -277,11 +277,12 @@ impl Machine {
             self.wall.set(entry.batch.wall_offset_ms, self.now_ms);
         }
         // A new leader's first entry. Consumers could not reconnect while there was no leader, so their grace
-        // periods are extended before the sweep would end them.
+        // periods and the waits for them are extended before the sweep would end them.
         if let [only] = &entry.batch.commands[..]
             && matches!(&only.kind, Some(CommandKind::TermStart(start)) if start.term > self.term)
         {
             self.keep_graces_since(last_entry_ms, effects);
+            self.await_consumers_since(last_entry_ms, effects);
         }
         self.sweep(effects);
         let mut replies = Vec::with_capacity(entry.batch.commands.len());

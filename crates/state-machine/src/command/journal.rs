@@ -72,7 +72,7 @@ pub struct JournalEntry {
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct JournalStep {
     /// The change; `None` if it is of a kind that only a newer version knows.
-    #[prost(oneof = "JournalChange", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 19")]
+    #[prost(oneof = "JournalChange", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 19, 20")]
     pub change: Option<JournalChange>,
 }
 
@@ -109,6 +109,20 @@ pub enum JournalChange {
     /// A queue forgot its idle producers.
     #[prost(message, tag = "19")]
     ForgetProducers(JournalForget),
+    /// A new leader has ended the streams of a queue, and started or restarted its waits for consumers.
+    #[prost(message, tag = "20")]
+    AwaitConsumers(JournalAwait),
+}
+
+/// See [`JournalChange::AwaitConsumers`].
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+pub struct JournalAwait {
+    /// The queue.
+    #[prost(uint64, tag = "1")]
+    pub uid: QueueUid,
+    /// The time since the shard's previous entry, ms.
+    #[prost(uint64, tag = "2")]
+    pub gap_ms: u64,
 }
 
 /// See [`JournalChange::ForgetProducers`].

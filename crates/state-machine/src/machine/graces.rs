@@ -6,8 +6,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use phalanx_levels::Feature;
+
 use super::{Claim, Machine, NodeProcess, journal};
-use crate::command::{Detach, JournalChange};
+use crate::command::{Detach, JournalAwait, JournalChange};
 use crate::effects::Effects;
 use crate::ids::{Id128, QueueUid, TimestampMs};
 use crate::limits::NEW_TERM_GRACE_MS;
@@ -96,6 +98,30 @@ impl Machine {
         let now_ms = self.now_ms;
         self.with_queue(uid, effects, |queue, _| {
             queue.keep_graces(now_ms);
+            Reply::Done
+        });
+    }
+
+    /// Makes the open queues wait for their consumers (ADR 0099). Must run before the first sweep of a term,
+    /// which would end the waits, drop messages, and lease others to streams that are gone. `last_entry_ms`
+    /// is the machine time of the previous entry.
+    pub(super) fn await_consumers_since(&mut self, last_entry_ms: TimestampMs, effects: &mut Effects) {
+        if !Feature::Presence.is_in(self.level) {
+            return;
+        }
+        let gap_ms = self.now_ms - last_entry_ms;
+        let in_use = self.queues.iter().filter(|(_, queue)| queue.has_waits() || queue.has_attached());
+        let uids: Vec<QueueUid> =
+            in_use.map(|(uid, _)| *uid).filter(|uid| !self.is_closed_or_moved(*uid)).collect();
+        for uid in uids {
+            self.await_consumers(JournalAwait { uid, gap_ms }, effects);
+        }
+    }
+
+    pub(super) fn await_consumers(&mut self, step: JournalAwait, effects: &mut Effects) {
+        journal::record(&mut self.journal, step.uid, || JournalChange::AwaitConsumers(step));
+        self.with_queue(step.uid, effects, |queue, context| {
+            queue.await_after_election(context, step.gap_ms);
             Reply::Done
         });
     }

@@ -48,6 +48,7 @@ impl Machine {
                 }
                 JournalChange::DetachAll(uid) => self.detach_all(uid, effects),
                 JournalChange::KeepGraces(uid) => self.keep_graces(uid, effects),
+                JournalChange::AwaitConsumers(step) => self.await_consumers(step, effects),
                 JournalChange::ForgetProducers(step) => _ = self.forget_producers(step),
                 JournalChange::Subscribe(new) => self.replay_subscription(&new, row_uids)?,
                 JournalChange::MakeRoom(key) => _ = self.touch(key.uid)?.check_room_for_request(&key, now),

@@ -19,9 +19,9 @@
 use phalanx_levels::Feature;
 
 use crate::ids::{Id128, TimestampMs};
-use crate::limits::{CATCH_UP_MS, LATE_SENDS_MS, PRESENCE_WAIT_MS};
+use crate::limits::{CATCH_UP_MS, LATE_SENDS_MS, OVERDUE_KEPT_MS, PRESENCE_WAIT_MS};
 use crate::queue::commands::restarts::NodeProcess;
-use crate::queue::store::consumers::ConsumerPhase;
+use crate::queue::store::consumers::{Consumer, ConsumerPhase};
 use crate::queue::{ApplyContext, Queue};
 use crate::rows::WaitRow;
 
@@ -38,6 +38,34 @@ impl Queue {
         }
     }
 
+    /// Ends the streams of the last term, and starts or restarts all waits. The shard has applied no entry
+    /// for `gap_ms`, so what came due in that time is kept too.
+    pub(crate) fn await_after_election(&mut self, context: &mut ApplyContext<'_>, gap_ms: u64) {
+        let now_ms = context.now_ms;
+        let last_entry_ms = now_ms.saturating_sub(gap_ms);
+        let is_awaited = |(number, consumer): &(u64, &Consumer)| {
+            consumer.attached()
+                || self.consumers.wait_of(*number).is_some_and(|wait| wait.until_ms > last_entry_ms)
+        };
+        let numbers: Vec<u64> = self.consumers.iter().filter(is_awaited).map(|(number, _)| number).collect();
+        self.detach_all(context);
+        for number in numbers {
+            self.await_consumer_since(number, last_entry_ms, now_ms);
+            // Otherwise the sweep would remove a consumer whose grace period ran out during the election.
+            if let Some(wait) = self.consumers.wait_of(number)
+                && let Some(ConsumerPhase::Detached(end_ms)) = self.consumers.get(number).map(|one| one.phase)
+            {
+                self.consumers.set_phase(number, ConsumerPhase::Detached(end_ms.max(wait.until_ms)));
+            }
+        }
+        self.refresh_consumers();
+    }
+
+    /// Whether the queue waits for any consumer, absent or back.
+    pub(crate) fn has_waits(&self) -> bool {
+        self.consumers.has_waits()
+    }
+
     /// Restarts the waits after a migration, during which nobody could attach.
     pub(in crate::queue) fn restart_waits(&mut self, now_ms: TimestampMs) {
         let numbers: Vec<u64> = self.consumers.waits().map(|(_, number)| number).collect();
@@ -46,13 +74,17 @@ impl Queue {
 
     /// Starts or restarts the wait for a consumer, which ends with its grace period at the latest.
     pub(in crate::queue) fn await_consumer(&mut self, number: u64, now_ms: TimestampMs) {
+        self.await_consumer_since(number, now_ms, now_ms);
+    }
+
+    fn await_consumer_since(&mut self, number: u64, since_ms: TimestampMs, now_ms: TimestampMs) {
         let ConsumerPhase::Detached(grace_end_ms) = self.detached_phase(number, now_ms) else { return };
         if self.consumers.get(number).is_none_or(|consumer| consumer.options.retired) {
             return;
         }
         // What an unfinished wait has kept stays, but a series of waits must not stop expiry forever.
-        let earliest_ms = now_ms.saturating_sub(PRESENCE_WAIT_MS);
-        let since_ms = self.consumers.wait_of(number).map_or(now_ms, |wait| wait.since_ms.max(earliest_ms));
+        let since_ms = self.consumers.wait_of(number).map_or(since_ms, |wait| wait.since_ms);
+        let since_ms = since_ms.max(now_ms.saturating_sub(OVERDUE_KEPT_MS));
         let limit_ms = now_ms.saturating_add(PRESENCE_WAIT_MS);
         let until_ms = grace_end_ms.min(limit_ms);
         self.consumers.set_wait(number, Some(WaitRow { since_ms, until_ms, is_back: false, limit_ms }));

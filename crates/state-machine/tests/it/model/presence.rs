@@ -2,7 +2,7 @@
 
 use phalanx_state_machine::command::CommandKind;
 use phalanx_state_machine::ids::Id128;
-use phalanx_state_machine::limits::{CATCH_UP_MS, LATE_SENDS_MS, PRESENCE_WAIT_MS};
+use phalanx_state_machine::limits::{CATCH_UP_MS, LATE_SENDS_MS, OVERDUE_KEPT_MS, PRESENCE_WAIT_MS};
 use phalanx_state_machine::reply::Reply;
 
 use super::queue::{Check, Consumer, Queue, Stream};
@@ -17,9 +17,10 @@ pub struct Wait {
 }
 
 impl Consumer {
-    /// Its stream ends at `now_ms`, and its grace period at `grace_end_ms`.
-    pub fn begin_wait(&mut self, now_ms: u64, grace_end_ms: u64) {
-        let since_ms = self.wait.map_or(now_ms, |wait| wait.since_ms.max(now_ms - PRESENCE_WAIT_MS));
+    /// It has been out of reach since `since_ms`, and its grace period ends at `grace_end_ms`.
+    pub fn begin_wait(&mut self, since_ms: u64, now_ms: u64, grace_end_ms: u64) {
+        let since_ms = self.wait.map_or(since_ms, |wait| wait.since_ms);
+        let since_ms = since_ms.max(now_ms.saturating_sub(OVERDUE_KEPT_MS));
         let limit_ms = now_ms + PRESENCE_WAIT_MS;
         let until_ms = grace_end_ms.min(limit_ms);
         self.wait = Some(Wait { since_ms, until_ms, is_back: false, limit_ms });
@@ -52,6 +53,20 @@ impl Queue {
         let room =
             |one: &Consumer| (one.window_messages as usize).saturating_sub(self.in_flight(one.id).len());
         absent.into_iter().map(room).sum()
+    }
+
+    /// The first entry of a term, before its sweep. The entry before it was at `last_ms`.
+    pub fn after_election(&mut self, last_ms: u64, now_ms: u64, effects: &mut Effects) -> Check {
+        let grace_end_ms = now_ms + self.settings.resume_ms;
+        for one in self.consumers.iter_mut().filter(|one| !one.retired) {
+            if one.stream == Stream::Attached || one.wait.is_some_and(|wait| wait.until_ms > last_ms) {
+                one.begin_wait(last_ms, now_ms, grace_end_ms);
+                if let (Stream::Broken { until_ms }, Some(wait)) = (&mut one.stream, one.wait) {
+                    *until_ms = wait.until_ms.max(*until_ms);
+                }
+            }
+        }
+        self.term_start(now_ms, effects)
     }
 
     pub fn end_due_waits(&mut self, now_ms: u64, effects: &mut Effects) -> Check {

@@ -124,7 +124,7 @@ impl World {
                 "the digest was judged {stored:?} by the loaded machine"
             );
         }
-        self.shard.apply(self.now_ms, &step.commands, &main)?;
+        self.shard.apply(self.now_ms, &step.commands, check_digest.is_some(), &main)?;
         self.read_back(&step.commands, &mut main, &mut stored)?;
         ensure!(main.replies == stored.replies, "replies {:?}, stored {:?}", main.replies, stored.replies);
         ensure!(main.effects == stored.effects, "effects {:?}, stored {:?}", main.effects, stored.effects);

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use phalanx_levels::Feature;
 use phalanx_state_machine::command::{CommandKind, QueueKind, Transfer};
 use phalanx_state_machine::ids::Id128;
 use phalanx_state_machine::machine::{ConsumerInfo, Machine, PeekQuery, QueueInfo};
@@ -62,9 +63,13 @@ fn uid_of_effect(effect: &Effect) -> u64 {
 }
 
 impl Shard {
-    /// Checks everything that one entry did.
-    pub fn apply(&mut self, now_ms: u64, kinds: &[CommandKind], applied: &Applied) -> Check {
+    /// Checks everything that one entry did. With `has_more`, it had a command in addition to `kinds`.
+    pub fn apply(&mut self, now_ms: u64, kinds: &[CommandKind], has_more: bool, applied: &Applied) -> Check {
         ensure!(applied.replies.len() == kinds.len(), "{} replies", applied.replies.len());
+        let last_ms = self.now_ms;
+        // A leader proposes its `TermStart` alone.
+        let is_election =
+            !has_more && matches!(kinds, [CommandKind::TermStart(start)] if start.term > self.term);
         self.now_ms = self.now_ms.max(now_ms);
         let (mut ready, mut called) = (BTreeSet::new(), BTreeSet::new());
         let mut effects: BTreeMap<u64, Effects> = BTreeMap::new();
@@ -83,6 +88,9 @@ impl Shard {
             queue.level = self.level;
             queue.memory_bytes_max = self.memory_bytes_max;
             let effects = effects.entry(*uid).or_default();
+            if is_election && Feature::Presence.is_in(self.level) {
+                queue.after_election(last_ms, self.now_ms, effects)?;
+            }
             queue.sweep(self.now_ms, effects).map_err(|why| format!("time in queue {uid}: {why}"))?;
         }
         for (kind, reply) in kinds.iter().zip(&applied.replies) {

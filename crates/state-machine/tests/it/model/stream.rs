@@ -225,7 +225,7 @@ impl Queue {
         for consumer in self.consumers.iter_mut().filter(|consumer| consumer.stream == Stream::Attached) {
             consumer.stream = Stream::Broken { until_ms };
             if self.level >= LEVEL && !consumer.retired {
-                consumer.begin_wait(now_ms, until_ms);
+                consumer.begin_wait(now_ms, now_ms, until_ms);
             }
             attached.push((consumer.id, consumer.incarnation));
         }

@@ -6,7 +6,7 @@ use phalanx_state_machine::command::{
     NewMessage, Overflow, QueueSettings, SelectedMessages, Send, SetCredit,
 };
 use phalanx_state_machine::ids::Id128;
-use phalanx_state_machine::limits::{CATCH_UP_MS, LATE_SENDS_MS, PRESENCE_WAIT_MS};
+use phalanx_state_machine::limits::{CATCH_UP_MS, LATE_SENDS_MS, OVERDUE_KEPT_MS, PRESENCE_WAIT_MS};
 use phalanx_state_machine::machine::NodeProcess;
 use phalanx_state_machine::reply::Reply;
 
@@ -156,6 +156,7 @@ fn a_message_that_had_expired_before_the_wait_is_not_delivered() {
     let nothing = Attach { window_messages: 0, ..stream(id("ann"), 1) };
     queue.at(0).attach_as(nothing);
     queue.at(1).send(&["a"]);
+    queue.at(6).tick();
     queue.at(10).term(2);
     queue.at(11).attach("ann", 2, 8).expect_empty();
 }
@@ -297,4 +298,59 @@ fn a_long_move_leaves_the_whole_time_to_catch_up() {
     }
     queue.at(5_000 + PRESENCE_WAIT_MS).tick();
     assert_eq!(queue.info().ready_count, 0, "but no more than that");
+}
+
+/// A queue with an idle consumer, and a message that is due at 1,000 and expires at 1,500.
+fn with_delayed_message(level: u32) -> Scenario {
+    let mut queue = Scenario::at_level(level, QueueSettings::default());
+    queue.at(0).attach("ann", 1, 8);
+    let options = DeliveryOptions { delay_ms: Some(1_000), ttl_ms: 500, ..DeliveryOptions::default() };
+    queue.at(0).send_as(send_with("a", options));
+    queue.at(900).tick();
+    queue
+}
+
+#[test]
+fn a_message_that_was_due_while_there_was_no_leader_waits_for_the_consumer() {
+    let level = Feature::Presence.level();
+    for (level, term_ms, kept) in [(level, 2_500, 1), (level, 9_000, 1), (level - 1, 2_500, 0)] {
+        let mut queue = with_delayed_message(level);
+        queue.at(term_ms).term(2);
+        assert_eq!((queue.info().ready_count, queue.info().leased_count), (kept, 0));
+        queue.restart();
+        queue.at(term_ms + 100).attach("ann", 2, 8).expect(&["a"][..kept as usize]);
+    }
+}
+
+#[test]
+fn a_message_that_was_due_during_a_long_move_waits_for_the_consumer() {
+    let mut queue = with_delayed_message(Feature::Presence.level());
+    queue.at(900).apply(hand_over(HandOverStep::Close));
+    queue.at(9_000).apply(hand_over(HandOverStep::Reopen));
+    queue.at(9_100).attach("ann", 2, 8).expect(&["a"]);
+}
+
+#[test]
+fn time_without_a_leader_uses_up_neither_a_wait_nor_its_grace_period() {
+    for settings in lossy_settings() {
+        for resume_ms in [1_000, 10_000] {
+            let mut queue = Scenario::with(QueueSettings { resume_ms, ..settings.clone() });
+            queue.at(0).attach("ann", 1, 8);
+            queue.at(10).apply(hand_over(HandOverStep::Close));
+            queue.at(20).apply(hand_over(HandOverStep::Reopen));
+            queue.at(30).send(&["a", "b"]);
+            queue.at(5_000).term(2);
+            queue.restart();
+            queue.at(5_999).attach("ann", 2, 8).expect(&["a", "b"]);
+        }
+    }
+}
+
+#[test]
+fn a_message_that_expired_early_in_a_long_outage_is_not_delivered() {
+    for (term_ms, kept) in [(1_499 + OVERDUE_KEPT_MS, 1), (1_500 + OVERDUE_KEPT_MS, 0)] {
+        let mut queue = with_delayed_message(Feature::Presence.level());
+        queue.at(term_ms).term(2);
+        assert_eq!(queue.info().ready_count, kept);
+    }
 }
