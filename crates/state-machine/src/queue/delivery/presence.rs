@@ -14,7 +14,7 @@
 //! keeps settling. The wait for a consumer that is back holds up no delivery and no call.
 //!
 //! Invariants: messages are assigned once more before a wait ends. No wait lasts for more than
-//! [`PRESENCE_WAIT_MS`] after the queue could be reached again.
+//! [`PRESENCE_WAIT_MS`] after the queue could be reached again, plus [`CATCH_UP_MS`] for selectors.
 
 use phalanx_levels::Feature;
 
@@ -149,8 +149,34 @@ impl Queue {
             self.consumers.set_wait(number, Some(WaitRow { is_back: true, ..wait }));
         }
         self.assign(context);
-        waits.into_iter().for_each(|(number, _)| self.consumers.set_wait(number, None));
+        waits.iter().for_each(|(number, _)| self.consumers.set_wait(*number, None));
+        let of_absent = waits.iter().filter(|(_, wait)| !wait.is_back).map(|(_, wait)| wait.since_ms);
+        if let Some(since_ms) = of_absent.min() {
+            self.await_selection(since_ms, context.now_ms);
+        }
         self.refresh_consumers();
+    }
+
+    /// Passes the end of a wait on to the streams with selectors. Only a later entry can give them, and the
+    /// streams that wait for their choice, the messages that were kept since `since_ms`.
+    fn await_selection(&mut self, since_ms: TimestampMs, now_ms: TimestampMs) {
+        if !self.is_selecting() || !self.has_spared_messages(now_ms) {
+            return;
+        }
+        let until_ms = now_ms.saturating_add(CATCH_UP_MS);
+        let new = WaitRow { since_ms, until_ms, is_back: true, limit_ms: until_ms };
+        let selecting = self.consumers.iter().filter(|(_, consumer)| consumer.is_selecting());
+        let numbers: Vec<u64> = selecting.map(|(number, _)| number).collect();
+        for number in numbers {
+            let own = self.consumers.wait_of(number).unwrap_or(new);
+            let merged = WaitRow {
+                since_ms: own.since_ms.min(since_ms),
+                until_ms: own.until_ms.max(until_ms),
+                limit_ms: own.limit_ms.max(until_ms),
+                ..own
+            };
+            self.consumers.set_wait(number, Some(merged));
+        }
     }
 
     /// The absent consumers whose ids name a process, each by its number and with that process.

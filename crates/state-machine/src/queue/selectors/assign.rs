@@ -38,6 +38,7 @@ impl Queue {
     fn deliver_selected(&mut self, context: &mut ApplyContext<'_>, selected: &SelectedMessages) {
         let Ok(number) = self.attached_stream(selected.consumer, selected.incarnation) else { return };
         let mode = self.consumers.group_mode(number);
+        let is_outranked = self.consumers.is_selector_outranked(number);
         for &sequence in &selected.sequences {
             let ready = self.messages.get(sequence).filter(|slot| slot.state == SlotState::Ready);
             let Some(slot) = ready.filter(|_| self.may_receive_named(sequence, Some(number), true, mode))
@@ -45,6 +46,10 @@ impl Queue {
                 continue;
             };
             let stream = self.consumers.get(number).filter(|stream| stream.options.selective);
+            let rank = Rank::new(slot.priority(), 0, sequence);
+            if is_outranked && stream.is_some_and(|stream| !stream.reserved.contains(&rank)) {
+                continue;
+            }
             let fits = stream.is_some_and(|stream| stream.fits(slot.payload_bytes));
             if !fits || !self.may_receive(Some(number), context.now_ms) {
                 return;

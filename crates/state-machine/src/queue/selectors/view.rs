@@ -193,12 +193,13 @@ impl<'a> SelectorView<'a> {
         if !self.queue.may_receive(number, self.now_ms) || known.is_some_and(Consumer::is_held_back) {
             return Vec::new();
         }
-        let mut next = match known.is_some_and(|known| known.hold.is_some()) {
+        let is_outranked = number.is_some_and(|number| self.queue.consumers.is_selector_outranked(number));
+        let mut next = match is_outranked || known.is_some_and(|known| known.hold.is_some()) {
             true => BTreeSet::new(),
             false => self.first_unreserved(matches, count_max, excluded),
         };
         let mode = self.queue.receiver_mode(number, mode);
-        if mode.lets_pass() && self.queue.messages.groups().count() > 0 {
+        if mode.lets_pass() && !is_outranked && self.queue.messages.groups().count() > 0 {
             next.extend(self.inside_groups(matches, number, mode, count_max, excluded));
         }
         let is_wanted = |rank: &Rank| matches.contains(*rank) && !excluded.contains(&rank.sequence());

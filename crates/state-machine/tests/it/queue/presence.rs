@@ -1,13 +1,15 @@
 //! A consumer whose stream the cluster has ended is present until it is back, or the wait for it is over.
 
+use std::collections::BTreeSet;
+
 use phalanx_levels::Feature;
 use phalanx_state_machine::command::{
-    AssignSelected, Attach, CommandKind, Credit, DeliveryOptions, Detach, DetachWait, HandOver, HandOverStep,
-    NewMessage, Overflow, QueueSettings, SelectedMessages, Send, SetCredit,
+    AssignSelected, Attach, CommandKind, Credit, DeliveryOptions, Detach, DetachWait, GroupMode, HandOver,
+    HandOverStep, NewMessage, Overflow, QueueSettings, SelectedMessages, Send, SetCredit,
 };
 use phalanx_state_machine::ids::Id128;
 use phalanx_state_machine::limits::{CATCH_UP_MS, LATE_SENDS_MS, OVERDUE_KEPT_MS, PRESENCE_WAIT_MS};
-use phalanx_state_machine::machine::NodeProcess;
+use phalanx_state_machine::machine::{MatchSet, NodeProcess};
 use phalanx_state_machine::reply::Reply;
 
 use super::scenario::{Received, Scenario, UID, id, message};
@@ -353,4 +355,58 @@ fn a_message_that_expired_early_in_a_long_outage_is_not_delivered() {
         queue.at(term_ms).term(2);
         assert_eq!(queue.info().ready_count, kept);
     }
+}
+
+/// What the leader would pick for a consumer whose selector matches all of the first `count` messages.
+fn picked(queue: &Scenario, who: &str, count: u64) -> Vec<u64> {
+    let mut matches = MatchSet::default();
+    (1..=count).for_each(|sequence| matches.set(0, sequence, true));
+    let view = queue.machine.selector_view(UID).unwrap();
+    view.pick(&mut matches, id(who), GroupMode::Ordered, 8, 0, &BTreeSet::new())
+}
+
+#[test]
+fn a_lower_consumer_with_a_selector_gets_only_its_own_groups_while_a_higher_one_is_absent() {
+    let mut queue = Scenario::new();
+    queue.at(0).attach_as(selective("bob", 2));
+    queue.at(1).send(&["g:a"]);
+    select(&mut queue, 2, "bob", &[1]).expect(&["a"]);
+    queue.at(3).attach_as(Attach { priority: 5, ..selective("ann", 1) });
+    let wait = DetachWait::Begin.into();
+    let detach = Detach { uid: UID, consumer: id("ann"), incarnation: 1, wait, ..Detach::default() };
+    queue.at(10).apply(CommandKind::Detach(detach));
+    queue.at(20).send(&["b", "g:c", "g:d"]);
+    let (for_stream, for_receive) = (picked(&queue, "bob", 4), picked(&queue, "cyd", 4));
+    select(&mut queue, 30, "bob", &[2, 3, 4]).expect(&["c", "d"]);
+    assert_eq!((for_stream, for_receive), (vec![3, 4], vec![2]));
+    queue.at(40).attach_as(Attach { priority: 5, ..selective("ann", 2) });
+    assert_eq!(picked(&queue, "bob", 4), [2]);
+}
+
+#[test]
+fn a_consumer_with_a_selector_gets_what_was_kept_for_one_that_never_returns() {
+    for resume_ms in [1_000, 10_000] {
+        let mut queue = Scenario::with(QueueSettings { resume_ms, ..QueueSettings::default() }).ttl_ms(1);
+        queue.at(0).attach_as(Attach { priority: 5, ..selective("ann", 1) });
+        queue.at(10).term(2);
+        queue.at(20).send(&["a", "b"]);
+        queue.at(30).attach_as(selective("bob", 2));
+        let end_ms = 10 + resume_ms.min(PRESENCE_WAIT_MS);
+        queue.at(end_ms).tick();
+        queue.restart();
+        select(&mut queue, end_ms + 5, "bob", &[1]).expect(&["a"]);
+        queue.at(end_ms + CATCH_UP_MS).tick();
+        assert_eq!(queue.info().expired_total, 1);
+    }
+}
+
+#[test]
+fn an_absent_consumer_without_a_selector_holds_up_none_with_one() {
+    let mut queue = Scenario::new();
+    queue.at(0).attach_as(Attach { priority: 5, ..stream(id("ann"), 1) });
+    queue.at(10).term(2);
+    queue.at(20).send(&["a"]);
+    queue.at(30).attach_as(selective("bob", 2));
+    assert_eq!(picked(&queue, "bob", 1), [1]);
+    select(&mut queue, 40, "bob", &[1]).expect(&["a"]);
 }

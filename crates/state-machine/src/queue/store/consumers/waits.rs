@@ -85,6 +85,17 @@ impl Consumers {
         self.get(number).is_some_and(|consumer| *highest < attached_key(number, consumer).1)
     }
 
+    /// Whether this is a stream with a selector, and an absent one with a selector has a higher priority.
+    /// Other absent consumers do not count: a selector gets the first choice, whatever their priorities.
+    pub(in crate::queue) fn is_selector_outranked(&self, number: u64) -> bool {
+        let Some(own) = self.get(number).filter(|one| one.attached() && one.options.selective) else {
+            return false;
+        };
+        let own_order = attached_key(number, own).1;
+        let is_higher = |(other, one): &(u64, &Consumer)| attached_key(*other, one).1 < own_order;
+        self.absent().take_while(is_higher).any(|(_, other)| other.options.selective)
+    }
+
     /// How many more messages the first `consumers_max` absent consumers had room for.
     pub(in crate::queue) fn absent_room(&self, consumers_max: usize) -> u64 {
         let room = |(_, one): (u64, &Consumer)| match one.phase {
