@@ -48,6 +48,8 @@ impl Queue {
         let numbers = self.numbers(topic);
         // The leader stops waiting for a process that is gone, so an awaited consumer of a process is there.
         let awaited: BTreeSet<u64> = self.absent_of_processes().map(|(number, _)| number).collect();
+        // Any other may be dead. The gateways' elections take the active consumer for the winner, and must
+        // not be without one until the wait is over, so the best attached consumer is listed as active.
         let best = self.consumers.best_present().filter(|best| awaited.contains(best));
         let best = best.or_else(|| self.consumers.best_attached());
         // Streams attach only while there are fewer consumers than this, so all of them are listed.

@@ -410,3 +410,16 @@ fn an_absent_consumer_without_a_selector_holds_up_none_with_one() {
     assert_eq!(picked(&queue, "bob", 1), [1]);
     select(&mut queue, 40, "bob", &[1]).expect(&["a"]);
 }
+
+#[test]
+fn an_absent_consumer_is_listed_as_the_active_one_only_if_the_leader_watches_its_process() {
+    for (first, active) in [(of_node(2), of_node(2)), (id("ann"), id("bob"))] {
+        let mut queue = Scenario::with(QueueSettings { single_active: true, ..QueueSettings::default() });
+        queue.at(0).attach_as(stream(first, 1));
+        queue.at(1).attach("bob", 1, 8);
+        queue.at(10).term(2);
+        queue.at(20).attach("bob", 2, 8);
+        let listed = queue.info().consumers.into_iter().filter(|one| one.is_attached && !one.is_standby);
+        assert_eq!(listed.map(|one| one.consumer).collect::<Vec<_>>(), [active]);
+    }
+}
