@@ -96,7 +96,8 @@ impl Call {
                 let Some(receipt) = receipt else { continue };
                 let is_own = !receipt.is_repeated
                     || (self.may_be_retry()
-                        && (id == ids.whole || Box::pin(self.may_be_of(&receipt, address, &messages)).await));
+                        && (id == ids.whole
+                            || Box::pin(self.may_be_of(&receipt, address, &messages)).await?));
                 if is_own {
                     return Ok(receipt);
                 }
@@ -128,20 +129,29 @@ impl Call {
 
     /// Whether a receipt that was found under the bare id can be that of these messages. Those that have been
     /// consumed cannot be compared, and count as equal, as they do for the gateways that make this id needed.
-    async fn may_be_of(&self, receipt: &SendReceipt, address: &QueueAddress, messages: &[Message]) -> bool {
+    async fn may_be_of(
+        &self,
+        receipt: &SendReceipt,
+        address: &QueueAddress,
+        messages: &[Message],
+    ) -> Result<bool, Error> {
         if receipt.sent.len() != messages.len() {
-            return false;
+            return Ok(false);
         }
         let sequences: Vec<u64> = receipt.sent.iter().map(|sent| sent.sequence).collect();
         let peek = Peek { max_messages: sequences.len() as u32, sequences, ..Peek::default() };
-        let Ok(page) = self.own_client(address).admin().peek(&address.name, peek).await else { return true };
+        let page = match self.own_client(address).admin().peek(&address.name, peek).await {
+            // Unlike after an outage, a later retry could not compare them either.
+            Err(Error::Invalid { .. }) => return Ok(true),
+            page => page?,
+        };
         let is_same = |stored: &Message, new: &Message| {
             (&stored.body, &stored.headers, &stored.group, stored.delay)
                 == (&new.body, &new.headers, &new.group, new.delay)
         };
-        receipt.sent.iter().zip(messages).all(|(sent, new)| {
+        Ok(receipt.sent.iter().zip(messages).all(|(sent, new)| {
             let stored = page.messages.iter().find(|peeked| peeked.sequence == sent.sequence);
             stored.is_none_or(|stored| is_same(&stored.message, new))
-        })
+        }))
     }
 }

@@ -99,7 +99,7 @@ pub struct Peer {
     unanswered_since: Mutex<Option<Instant>>,
     /// The node's software version. Empty until it has responded.
     version: Mutex<String>,
-    /// The newest feature level that the node supports. 0 until it has responded.
+    /// The newest feature level that the node supports. That of this node until it has responded.
     level: AtomicU32,
     disk_is_low: AtomicBool,
     capacity: Mutex<Capacity>,
@@ -174,7 +174,7 @@ impl Peer {
         let Some(response) = response else { return self.contact.lock().record_silence() };
         *self.last_response_at.lock() = Instant::now();
         self.version.lock().clone_from(&response.version);
-        self.level.store(response.level, Ordering::Relaxed);
+        self.level.store(response.level.max(1), Ordering::Relaxed);
         self.disk_is_low.store(response.disk_is_low, Ordering::Relaxed);
         // A node that is still opening knows only its identity, and reports no capacity.
         if !response.is_opening {
@@ -232,7 +232,7 @@ impl Peers {
                     last_response_at: Mutex::new(Instant::now()),
                     unanswered_since: Mutex::default(),
                     version: Mutex::default(),
-                    level: AtomicU32::new(if node.node == self.own_node { LEVEL } else { 0 }),
+                    level: AtomicU32::new(LEVEL),
                     disk_is_low: AtomicBool::new(false),
                     capacity: Mutex::default(),
                     contact: Mutex::default(),
@@ -267,7 +267,8 @@ impl Peers {
         self.all().into_iter().filter(|(node, _)| *node != self.own_node).collect()
     }
 
-    /// The newest feature level that all nodes support, as of their last responses.
+    /// The newest feature level that all nodes support, as of their last responses. A node that has not
+    /// responded since this one started does not count.
     #[must_use]
     pub fn supported_level(&self) -> u32 {
         let membership = self.membership.read();

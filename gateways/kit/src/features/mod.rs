@@ -108,7 +108,7 @@ impl Features {
         self.has(feature) && raised_at.is_none_or(|at| at.elapsed() >= duration)
     }
 
-    /// Whether all nodes are known to run a version with this feature, even if the level has not risen yet.
+    /// Whether all running nodes have a version with this feature, even if the level has not risen yet.
     /// A rollback undoes that, so nothing that is stored may rely on it.
     #[must_use]
     pub fn is_supported(&self, feature: Feature) -> bool {
