@@ -58,11 +58,12 @@ pub(crate) fn take_other_spelling(settings: &mut SubscriptionSettings, topic: &s
     }
 }
 
-/// Lets the subscription of a plain spelling also take the messages of the whole one. Publishers that may not use
-/// the plain spelling send those, and without the header.
+/// Lets the subscription of a plain spelling also take the messages of the whole one. Publishers that have no
+/// rule for the plain spelling send those: see [`Spellings::choose`].
 pub(crate) fn take_whole_spelling(settings: &mut SubscriptionSettings, plain: &str, whole: &str) {
-    if let Ok(Some((_, test))) = topics::split_conditions(whole, ROUTING_KEY) {
-        add_test(settings, plain, &test);
+    let test = |variable| Some(topics::split_conditions(whole, variable).ok()??.1);
+    if let (Some(is_whole), Some(is_denied)) = (test(ROUTING_KEY), test(TREE_KEY)) {
+        add_test(settings, plain, &format!("({is_whole}) and not ({is_denied})"));
     }
 }
 
@@ -152,11 +153,17 @@ impl Spellings {
         scope: &Scope,
         attached: &str,
     ) -> Result<(&str, Option<String>), Error> {
-        let may_use_plain = scope.allows(AccessAction::Send, &topics::rule_name(&self.plain));
+        let plain_rule = topics::rule_name(&self.plain);
+        let may_use_plain = scope.allows(AccessAction::Send, &plain_rule);
         let follows = self.means_plain && may_use_plain && scope.state.features.has(Feature::MqAddresses);
         if attached != self.plain && !follows {
-            // The header must be no way around a denial of the plain topic string.
-            return Ok((&self.whole, topics::routing_key(&self.plain).ok().filter(|_| may_use_plain)));
+            // The header must be no way around the rules of the plain topic string. After a denial it repeats
+            // the whole spelling, which keeps the message from all subscriptions of the plain one.
+            let other = match may_use_plain {
+                true => Some(&self.plain),
+                false => scope.denies(AccessAction::Send, &plain_rule).then_some(&self.whole),
+            };
+            return Ok((&self.whole, other.and_then(|other| topics::routing_key(other).ok())));
         }
         scope.state.older_subscriptions.update(scope).await?;
         Ok((&self.plain, topics::routing_key(&self.whole).ok()))

@@ -56,10 +56,12 @@ async fn has_whole_name(scope: &Scope, whole: Address<'_>, action: AccessAction)
     let names = &scope.state.names;
     Ok(match whole.kind {
         NodeKind::Topic => {
-            let action = if action == AccessAction::Send { action } else { AccessAction::Subscribe };
+            let is_sender = action == AccessAction::Send;
+            let action = if is_sender { action } else { AccessAction::Subscribe };
             let plain = MqAddress::local(whole.name).name;
+            // The subscribers of a native topic would miss what is sent under the whole text.
             let is_confined = spellings::has_rule_only_for_whole(scope, action, whole.name)
-                && !(nodes::allows(scope, action, plain)
+                && !((is_sender || nodes::allows(scope, action, plain))
                     && names.is_native_topic(&scope.namespace, plain).await?);
             is_confined || names.is_native_topic(&scope.namespace, whole.name).await?
         }

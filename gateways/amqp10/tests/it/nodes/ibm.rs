@@ -193,13 +193,7 @@ async fn a_topic_with_the_whole_address_as_its_name_keeps_it() {
     assert_eq!(take(client, link).await, "m");
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_publisher_without_the_scheme_reaches_the_subscribers_of_a_topic_with_the_plain_name() {
-    let fixture = Fixture::start().await;
-    let client = &mut fixture.connect().await;
-    fixture.native.admin().create_topic("a", TopicSettings::default()).await.unwrap();
-    let with_scheme = client.attach(subscriber("topic://a?brokerVersion=1")).await.unwrap();
-    let without_scheme = client.attach(subscriber("a?brokerVersion=1")).await.unwrap();
+async fn send_without_scheme(client: &mut RawClient, text: &str) {
     let target = Target {
         address: Some("a?brokerVersion=1".to_owned()),
         capabilities: vec!["topic".into()],
@@ -207,12 +201,23 @@ async fn a_publisher_without_the_scheme_reaches_the_subscribers_of_a_topic_with_
     };
     let link =
         client.attach(Attach { target: Some(AttachTarget::Target(target)), ..sender("") }).await.unwrap();
-    assert_eq!(client.send(link, &message("m")).await, DeliveryState::Accepted);
+    assert_eq!(client.send(link, &message(text)).await, DeliveryState::Accepted);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_publisher_without_the_scheme_reaches_the_subscribers_of_a_topic_with_the_plain_name() {
+    let fixture = Fixture::start().await;
+    let client = &mut fixture.connect().await;
+    fixture.native.admin().create_topic("a", TopicSettings::default()).await.unwrap();
+    let with_scheme = client.attach(subscriber("topic://a?brokerVersion=1")).await.unwrap();
+    let without_scheme = client.attach(subscriber("a?brokerVersion=1")).await.unwrap();
+    send_without_scheme(client, "m").await;
     assert_eq!(take(client, with_scheme).await, "m");
     assert_eq!(take(client, without_scheme).await, "m");
 }
 
 /// The caller `cert:older` has a rule only for the whole text of one address, as version 0.2 needed it.
+/// `cert:denied` has that too, but is denied the plain topic string.
 struct OlderRules;
 
 impl Directory for OlderRules {
@@ -226,9 +231,13 @@ impl Directory for OlderRules {
 
     fn allows(&self, caller: &str, _: AccessAction, resource: Resource<'_>, _: Option<&'static str>) -> bool {
         match resource {
-            Resource::Name { name, .. } => caller != "cert:older" || name == "topic:a?brokerVersion=1",
+            Resource::Name { name, .. } => caller == "cert:newer" || name == "topic:a?brokerVersion=1",
             _ => true,
         }
+    }
+
+    fn denies(&self, caller: &str, _: AccessAction, resource: Resource<'_>) -> bool {
+        caller == "cert:denied" && matches!(resource, Resource::Name { name: "topic:a", .. })
     }
 }
 
@@ -260,4 +269,14 @@ async fn a_rule_for_the_whole_text_still_allows_the_messages_of_that_address_and
     for attach in [sender("topic://a"), sender("topic://a?targetClient=1"), subscriber("a")] {
         assert_eq!(refusal(older, attach).await, condition::UNAUTHORIZED_ACCESS);
     }
+
+    let denied = &mut connect("denied").await;
+    assert_eq!(refusal(denied, sender(address)).await, condition::UNAUTHORIZED_ACCESS);
+    send_without_scheme(denied, "denied").await;
+    assert_eq!(take(older, older_links[1]).await, "denied");
+    assert_eq!(take(newer, newer_link).await, "");
+
+    // Its subscribers would miss the message.
+    fixture.native.admin().create_topic("a", TopicSettings::default()).await.unwrap();
+    assert_eq!(refusal(older, sender(address)).await, condition::UNAUTHORIZED_ACCESS);
 }
