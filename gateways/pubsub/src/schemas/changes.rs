@@ -128,7 +128,7 @@ pub(super) async fn commit(
     for _ in 0..ATTEMPTS_MAX {
         match number {
             Some(number) if number < schema.next_revision => break,
-            _ => schema.next_revision = number.unwrap_or(schema.next_revision),
+            _ => schema.next_revision = number.unwrap_or_else(|| schema.fresh_number()),
         }
         schema.push(&text_id, draft.text.len());
         if !store.save(&schema).await? {

@@ -136,14 +136,29 @@ async fn concurrent_commits_are_checked_against_each_other_and_the_limit() {
     assert_eq!(list(&pubsub, "schemas/order:listRevisions?view=FULL", "revisionId").await, outcomes[2..]);
 }
 
-#[tokio::test(start_paused = true)]
-async fn stored_schemas_are_read_and_take_a_policy_and_a_text_larger_than_a_record() {
+/// Its schema `count` has the revision `000001aa`, from the first second of 1970.
+async fn with_stored_schemas() -> PubSub {
     let pubsub = PubSub::start().await;
-    let records = pubsub.native.records();
     for stored in serde_json::from_str::<Vec<Value>>(include_str!("../stored/schema-9.json")).unwrap() {
         let text = |member: &str| stored[member].as_str().unwrap().to_owned();
-        records.put(&text("kind"), &text("key"), text("value"), None).await.unwrap();
+        pubsub.native.records().put(&text("kind"), &text("key"), text("value"), None).await.unwrap();
     }
+    pubsub
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_revision_skips_the_ids_that_a_lost_history_can_have_given() {
+    let pubsub = with_stored_schemas().await;
+    let age_s = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs() - 1;
+    let request = json!({ "schema": { "type": "AVRO", "definition": "\"long\"" } });
+    let id = revision(call(&pubsub, "POST schemas/count:commit", request).await);
+    assert!(u64::from_str_radix(&id, 16).unwrap() > 0x1aa + age_s, "{id}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn stored_schemas_are_read_and_take_a_policy_and_a_text_larger_than_a_record() {
+    let pubsub = with_stored_schemas().await;
+    let records = pubsub.native.records();
     assert_eq!(list(&pubsub, "schemas?pageSize=1", "type").await, ["AVRO", "PROTOCOL_BUFFER"]);
     assert_eq!(list(&pubsub, "schemas?view=BASIC", "definition").await, ["", ""]);
     let bindings = json!([{ "role": "roles/viewer", "members": ["allUsers"] }]);
@@ -151,7 +166,7 @@ async fn stored_schemas_are_read_and_take_a_policy_and_a_text_larger_than_a_reco
 
     let large = json!({ "type": "long", "doc": "€".repeat(100_000) }).to_string();
     let request = json!({ "schema": { "type": "AVRO", "definition": large } });
-    assert_eq!(revision(call(&pubsub, "POST schemas/count:commit", request).await), "000001ab");
+    assert!(revision(call(&pubsub, "POST schemas/count:commit", request).await).as_str() > "000001aa");
     assert_eq!(list(&pubsub, "schemas?view=FULL", "definition").await, [&large, "message M {}"]);
     assert_eq!(call(&pubsub, "GET schemas/count@000001aa", json!({})).await["definition"], "\"long\"");
     assert_eq!(call(&pubsub, "GET schemas/count:getIamPolicy", json!({})).await["bindings"], bindings);
