@@ -26,7 +26,9 @@ def level(steps):
     step = steps[-1]
     messages = step.options.get("messages", ())
     has_new_field = any(not {"group", "delay", "ttl"}.isdisjoint(message) for message in messages)
-    return 10 if has_new_field or "JMSPriority" in step.options.get("selector", "") else 9
+    # A consumer keeps the group mode of the level at which it has connected.
+    has_group_mode = step.verb == "consume" and "group" in steps[0].arguments
+    return 10 if has_new_field or has_group_mode or "JMSPriority" in step.options.get("selector", "") else 9
 
 
 def interrupt(before, disturbance, after):

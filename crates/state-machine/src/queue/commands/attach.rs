@@ -69,7 +69,7 @@ impl Queue {
         self.assign(context);
         // A client with credit attaches again without any, and names it after its outstanding settles.
         if options.retired || attach.credit.is_none_or(|credit| credit.messages > 0) {
-            self.catch_up(context, number);
+            self.catch_up(context, number, true);
         }
         Reply::Attached { lost }
     }

@@ -21,6 +21,7 @@ impl Queue {
             return Reply::Rejected(Rejection::Invalid("the stream was attached without credit".into()));
         };
         credit.limit = set.credit;
+        let is_asking = credit.is_left() && !set.drain;
         // A completed drain tells the client that nothing is ready. So it cannot wait until the leader has
         // offered new messages to the streams with selectors first.
         let cannot_wait = set.drain && self.consumers.get(number).is_some_and(|stream| stream.has_room(0));
@@ -36,7 +37,7 @@ impl Queue {
             }
             self.refresh_consumers();
         }
-        self.catch_up(context, number);
+        self.catch_up(context, number, is_asking);
         Reply::Done
     }
 }

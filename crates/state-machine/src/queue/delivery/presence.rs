@@ -8,7 +8,7 @@
 //! - While the consumer is *absent*, it keeps its place as the single active consumer, lower priorities get
 //!   no unreserved message, and its free window counts as room for sends.
 //!
-//! A consumer is *back* when it has a stream and has named its credit. The wait then goes on for
+//! A consumer is *back* when it has a stream and has named its credit. If it has any, the wait goes on for
 //! [`LATE_SENDS_MS`]: the sends that have waited may arrive after it, in one burst, and the leader has yet to
 //! match its selector. It goes on further while messages are overdue or beyond a limit, and the consumer
 //! keeps settling. The wait for a consumer that is back holds up no delivery and no call.
@@ -90,20 +90,29 @@ impl Queue {
         self.consumers.set_wait(number, Some(WaitRow { since_ms, until_ms, is_back: false, limit_ms }));
     }
 
-    /// Notes that an awaited consumer is back, or has made room since then.
-    pub(in crate::queue) fn catch_up(&mut self, context: &mut ApplyContext<'_>, number: u64) {
+    /// Notes that an awaited consumer is back, or has made room since then. `is_asking`: it has credit that it
+    /// has not given up. Otherwise no late burst is kept for it, or its next pull would get expired messages.
+    pub(in crate::queue) fn catch_up(
+        &mut self,
+        context: &mut ApplyContext<'_>,
+        number: u64,
+        is_asking: bool,
+    ) {
         let Some(wait) = self.consumers.wait_of(number) else { return };
         self.consumers.set_wait(number, Some(WaitRow { is_back: true, ..wait }));
         self.assign(context);
         let now_ms = context.now_ms;
+        let promised_ms = match (is_asking, wait.is_back) {
+            (false, _) => now_ms,
+            (true, false) => now_ms.saturating_add(LATE_SENDS_MS),
+            (true, true) => wait.until_ms,
+        };
         let wanted_ms = if self.consumers.get(number).is_none_or(|consumer| !consumer.is_consuming()) {
             now_ms
-        } else if !wait.is_back {
-            now_ms.saturating_add(LATE_SENDS_MS)
         } else if self.has_spared_messages(now_ms) {
-            wait.until_ms.max(now_ms.saturating_add(CATCH_UP_MS))
+            promised_ms.max(now_ms.saturating_add(CATCH_UP_MS))
         } else {
-            wait.until_ms
+            promised_ms
         };
         let until_ms = wanted_ms.min(wait.limit_ms);
         let rest = (until_ms > now_ms).then_some(WaitRow { until_ms, is_back: true, ..wait });
@@ -116,7 +125,7 @@ impl Queue {
     pub(in crate::queue) fn catch_up_after_settle(&mut self, context: &mut ApplyContext<'_>, id: Id128) {
         let is_back = |number: &u64| self.consumers.wait_of(*number).is_some_and(|wait| wait.is_back);
         if let Some(number) = self.consumers.number_of(id).filter(is_back) {
-            self.catch_up(context, number);
+            self.catch_up(context, number, true);
         }
     }
 

@@ -126,6 +126,27 @@ fn a_stream_with_credit_is_back_when_it_has_named_its_credit() {
 }
 
 #[test]
+fn a_consumer_that_asks_for_nothing_gets_no_message_that_expires_after_its_return() {
+    let credit = |messages| Credit { messages, bytes: u64::MAX };
+    for (messages, drain) in [(0, false), (1, true)] {
+        let mut queue = Scenario::new().ttl_ms(100);
+        let pulling = |incarnation| Attach { credit: Some(credit(0)), ..stream(id("ann"), incarnation) };
+        let set = |messages, drain| {
+            let credit = credit(messages);
+            CommandKind::SetCredit(SetCredit { uid: UID, consumer: id("ann"), incarnation: 2, credit, drain })
+        };
+        queue.at(0).attach_as(pulling(1));
+        queue.at(10).term(2);
+        queue.at(20).attach_as(pulling(2));
+        queue.at(21).apply(set(messages, drain));
+        queue.at(30).send(&["a"]);
+        queue.at(200).apply(set(1, true));
+        queue.delivered("ann").expect_empty();
+        assert_eq!(queue.info().expired_total, 1);
+    }
+}
+
+#[test]
 fn a_small_window_gets_what_has_waited_for_as_long_as_it_keeps_settling() {
     let mut queue = interrupted(QueueSettings { ttl_ms: 1, ..QueueSettings::default() });
     queue.at(20).send(&["c"]);

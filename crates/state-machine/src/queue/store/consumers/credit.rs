@@ -9,7 +9,7 @@ use crate::rows::CreditRow;
 
 impl CreditRow {
     #[inline]
-    pub(super) fn is_left(&self) -> bool {
+    pub(in crate::queue) fn is_left(&self) -> bool {
         self.used.messages < self.limit.messages && self.used.bytes < self.limit.bytes
     }
 
