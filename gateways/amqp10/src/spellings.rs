@@ -67,8 +67,8 @@ pub(crate) fn take_whole_spelling(settings: &mut SubscriptionSettings, plain: &s
     }
 }
 
-/// Whether the caller may use only the whole spelling of a topic string, as by a rule from before feature level
-/// 10. A denial of the plain spelling holds for both.
+/// Whether the caller may use only the whole spelling of a topic string, as by a rule from before feature
+/// level 10. A denial of the plain spelling holds for both.
 pub(crate) fn has_rule_only_for_whole(scope: &Scope, action: AccessAction, whole: &str) -> bool {
     plain(whole).map(topics::rule_name).is_some_and(|plain| {
         let is_denied = scope.denies(action, &plain)

@@ -58,7 +58,8 @@ impl Client {
         }
     }
 
-    /// Returns the receipt of the send that had this request id, if the queue remembers it. It stores nothing.
+    /// Returns the receipt of the send that had this request id, if the queue remembers it. It stores
+    /// nothing.
     ///
     /// It finds nothing at a leader of version 0.3 or older, and may miss a send to a partitioned queue whose
     /// messages had a group or a deduplication id.

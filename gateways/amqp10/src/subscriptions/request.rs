@@ -148,7 +148,8 @@ impl Request {
         Ok(settings)
     }
 
-    /// Lets a subscription of `topic` in the tree take the messages of this request's address, in each spelling.
+    /// Lets a subscription of `topic` in the tree take the messages of this request's address, in each
+    /// spelling.
     pub(super) fn take_spellings(&self, scope: &Scope, settings: &mut SubscriptionSettings, topic: &str) {
         spellings::take_other_spelling(settings, topic);
         if let Some(whole) = self.mq_address.as_deref().and_then(|address| address.strip_prefix("topic://"))

@@ -75,8 +75,8 @@ impl StoredSchema {
         found.ok_or_else(|| Status::not_found(format!("The schema has no revision {id:.100}.")))
     }
 
-    /// The number for a revision that is committed now. It skips one for each second since the newest revision,
-    /// so that a restored cluster gives no id that its lost history has given (ADR 0101).
+    /// The number for a revision that is committed now. It skips one for each second since the newest
+    /// revision, so that a restored cluster gives no id that its lost history has given (ADR 0101).
     pub(super) fn fresh_number(&self) -> u32 {
         let age_s = unix_ms(SystemTime::now()).saturating_sub(self.revisions[0].created_ms) / 1000;
         let skipped = u32::try_from(u64::from(self.next_revision) + age_s);

@@ -1,5 +1,6 @@
-//! Keeps the conditions of a subscription that its gateway has widened to a second spelling of its topic string
-//! (ADR 0102). An export from before has the narrow ones, with which it would miss the messages of its address.
+//! Keeps the conditions of a subscription that its gateway has widened to a second spelling of its topic
+//! string (ADR 0102). An export from before has the narrow ones, with which it would miss the messages of its
+//! address.
 
 use std::collections::BTreeMap;
 

@@ -78,8 +78,8 @@ pub(in crate::api) async fn settle(
 }
 
 /// Records that the queue's shard depends on the shards of a relay's target. A relay sends a message on and
-/// then acknowledges it, and a standby must not apply that ack before the send. Returns `false` if the cluster
-/// records no dependencies.
+/// then acknowledges it, and a standby must not apply that ack before the send. Returns `false` if the
+/// cluster records no dependencies.
 async fn record_relay(
     state: &NodeState,
     namespace: &str,

@@ -90,8 +90,9 @@ impl Queue {
         self.consumers.set_wait(number, Some(WaitRow { since_ms, until_ms, is_back: false, limit_ms }));
     }
 
-    /// Notes that an awaited consumer is back, or has made room since then. `is_asking`: it has credit that it
-    /// has not given up. Otherwise no late burst is kept for it, or its next pull would get expired messages.
+    /// Notes that an awaited consumer is back, or has made room since then. `is_asking`: it has credit that
+    /// it has not given up. Otherwise no late burst is kept for it, or its next pull would get expired
+    /// messages.
     pub(in crate::queue) fn catch_up(
         &mut self,
         context: &mut ApplyContext<'_>,

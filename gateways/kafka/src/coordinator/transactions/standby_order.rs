@@ -1,8 +1,8 @@
 //! Makes standbys store the steps of a commit in their order, although they copy each shard separately.
 //!
 //! A promotion then finds the decision only with all records, a marker only with the decision, and the end of
-//! the transaction only with all markers. Whatever it lacks, it aborts or finishes as a whole. An abort needs no
-//! order, because that is also the outcome of a transaction that the journal does not know (ADR 0075).
+//! the transaction only with all markers. Whatever it lacks, it aborts or finishes as a whole. An abort needs
+//! no order, because that is also the outcome of a transaction that the journal does not know (ADR 0075).
 
 use phalanx_client::Error;
 use phalanx_levels::Feature;

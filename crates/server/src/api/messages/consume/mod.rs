@@ -97,7 +97,8 @@ pub(in crate::api) async fn consume(
         .map(|frames| api.state.while_allowed((&caller, rule), &queue_target(&namespace, &queue), frames)))
 }
 
-/// The client's frames, until this node stops. A last frame then tells the leader that the client has not gone.
+/// The client's frames, until this node stops. A last frame then tells the leader that the client has not
+/// gone.
 fn until_stop(
     inbound: Streaming<v1::ConsumeRequest>,
     stop: CancellationToken,
