@@ -270,6 +270,10 @@ pub const RECORDS_MAX: u64 = 200_000;
 pub const RECORD_BYTES_PER_NAMESPACE_MAX: u64 = 128 * MIB;
 /// Maximum number of bytes of all records, since every node keeps them in memory.
 pub const RECORD_BYTES_MAX: u64 = 256 * MIB;
+/// How far a restore or a promotion may exceed the limits on the number of records.
+pub const RECORDS_RESERVE: u64 = 4_096;
+/// How far a restore or a promotion may exceed the limits on the bytes of records.
+pub const RECORD_BYTES_RESERVE: u64 = 16 * MIB;
 /// Deleted records that the catalog remembers, so that readers who were away learn of them.
 pub const RECORD_DELETIONS_MAX: usize = 16_384;
 

@@ -394,7 +394,7 @@ impl Catalog {
             CommandKind::PutAccess(command) => self.put_access(command),
             CommandKind::DeleteAccess(command) => self.delete_access(command),
             CommandKind::PutNewAccess(command) => self.put_new_access(command),
-            CommandKind::PutRecord(command) => self.put_record(command),
+            CommandKind::PutRecord(command) => self.put_record(command, records::RecordRoom::Limits),
             CommandKind::DeleteRecord(command) => self.delete_record(command),
             CommandKind::RevokeAccessKeys(command) => self.revoke_access_keys(command),
             CommandKind::BeginRestore(command) => self.begin_restore(*command),

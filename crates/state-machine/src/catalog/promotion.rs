@@ -52,7 +52,7 @@ impl Catalog {
                 ..Default::default()
             };
             // A full namespace must not keep a region from serving.
-            _ = self.put_record(&put);
+            _ = self.put_record(&put, self.record_room_after_gap());
         }
     }
 

@@ -27,7 +27,7 @@ use crate::limits::{
 use crate::machine::LoadError;
 use crate::reply::{Rejection, Reply};
 
-pub(super) use store::RecordStore;
+pub(super) use store::{RecordRoom, RecordStore};
 
 /// The last change of a record. Stored.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -120,7 +120,7 @@ impl RecordSelection {
 /// Commands that change records.
 impl Catalog {
     /// Creates or replaces a record. A retry gets the version of the last change.
-    pub(super) fn put_record(&mut self, command: &PutRecord) -> Result<Reply, Rejection> {
+    pub(super) fn put_record(&mut self, command: &PutRecord, room: RecordRoom) -> Result<Reply, Rejection> {
         self.check_records_level()?;
         let PutRecord { namespace, kind, key, value, if_version, request } = command;
         let row = RecordRow {
@@ -145,7 +145,7 @@ impl Catalog {
         if if_version.is_some_and(|expected| expected != actual) {
             return Err(Rejection::VersionMismatch { actual });
         }
-        self.records.check_room([&row].into_iter(), known.map(|(_, known)| known))?;
+        self.records.check_room([&row].into_iter(), known.map(|(_, known)| known), room)?;
         let replaced = known.map(|(version, _)| version);
         Ok(self.change_record(replaced, row))
     }
@@ -220,14 +220,20 @@ impl Catalog {
         for row in &new {
             row.check().map_err(|why| Rejection::Invalid(format!("a record of the backup: {why}")))?;
         }
-        self.records.check_room(new.iter(), None)?;
+        self.records.check_room(new.iter(), None, self.record_room_after_gap())?;
         Ok(new)
     }
 
     /// Whether a restore can add these records, by the limits of each namespace and of the cluster.
     #[must_use]
     pub fn has_room_for_restored(&self, records: &[RecordRow]) -> bool {
-        self.records.check_room(records.iter().filter(|row| self.takes_restored(row)), None).is_ok()
+        let new = records.iter().filter(|row| self.takes_restored(row));
+        self.records.check_room(new, None, self.record_room_after_gap()).is_ok()
+    }
+
+    /// The room for the records of a restore or a promotion.
+    pub(super) fn record_room_after_gap(&self) -> RecordRoom {
+        if Feature::HistoryGaps.is_in(self.level()) { RecordRoom::WithReserve } else { RecordRoom::Limits }
     }
 
     /// Whether a record of a backup is stored. One that exists stays, unless it is a gateway's: those
@@ -270,7 +276,9 @@ impl Catalog {
         ];
         rules.iter().find(|(holds, _)| !holds).map_or(Ok(()), |(_, why)| Err((*why).to_owned()))?;
         row.check()?;
-        records.check_room([&row].into_iter(), None).map_err(|rejection| rejection.to_string())?;
+        records
+            .check_room([&row].into_iter(), None, RecordRoom::WithReserve)
+            .map_err(|rejection| rejection.to_string())?;
         self.set_record(version, Some(row));
         Ok(())
     }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use phalanx_levels::Feature;
 use phalanx_state_machine::catalog::Catalog;
 use phalanx_state_machine::catalog::records::{RecordRow, RecordSelection};
 use phalanx_state_machine::command::{
@@ -10,7 +11,7 @@ use phalanx_state_machine::command::{
 };
 use phalanx_state_machine::invariants;
 use phalanx_state_machine::limits::{
-    RECORD_BYTES_PER_NAMESPACE_MAX, RECORD_DELETIONS_MAX, RECORD_VALUE_BYTES_MAX,
+    RECORD_BYTES_PER_NAMESPACE_MAX, RECORD_DELETIONS_MAX, RECORD_VALUE_BYTES_MAX, RECORDS_PER_NAMESPACE_MAX,
 };
 use phalanx_state_machine::machine::MachineKind;
 use phalanx_state_machine::reply::{Rejection, Reply};
@@ -257,6 +258,36 @@ fn what_is_too_large_is_refused_with_its_limit() {
     assert!(matches!(driver.one(put("0000", &large, None)), Reply::RecordVersion { .. }), "it replaces one");
     assert!(matches!(driver.one(delete("0000", None)), Reply::RecordVersion { .. }));
     assert!(matches!(driver.one(put("more", &large, None)), Reply::RecordVersion { .. }));
+}
+
+#[test]
+fn from_the_level_of_gaps_a_restore_finds_room_in_a_full_namespace() {
+    let level = Feature::HistoryGaps.level();
+    for (level, fits) in [(level - 1, false), (level, true)] {
+        let mut driver = Driver { level, ..Driver::new(MachineKind::Catalog) };
+        driver.one(CommandKind::Bootstrap(Bootstrap { level, ..plan(1) }));
+        let Reply::Restoring { uids_above } =
+            driver.one(CommandKind::BeginRestore(BeginRestore { uid_count: 9 }))
+        else {
+            panic!("no restore");
+        };
+        let row = |key: u64| RecordRow {
+            namespace: "shop".into(),
+            kind: KIND.into(),
+            key: key.to_string(),
+            ..RecordRow::default()
+        };
+        let records = (0..=RECORDS_PER_NAMESPACE_MAX).map(row).collect();
+        let named = NameRestored { uids_above, is_last: true, records, ..NameRestored::default() };
+        assert_eq!(driver.one(CommandKind::NameRestored(named)) == Reply::Done, fits);
+        if fits {
+            assert!(invalid(driver.one(put("more", "", None))).contains("100000 records"));
+            assert!(matches!(driver.one(put("7", "changed", None)), Reply::RecordVersion { .. }));
+            let mut rows = Rows::default();
+            rows.checkpoint(&mut driver.machine, true);
+            assert_eq!(rows.load(MachineKind::Catalog).unwrap().digest(), driver.machine.digest());
+        }
+    }
 }
 
 #[test]

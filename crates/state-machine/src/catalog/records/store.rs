@@ -4,10 +4,18 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::RecordRow;
 use crate::limits::{
-    RECORD_BYTES_MAX, RECORD_BYTES_PER_NAMESPACE_MAX, RECORD_DELETIONS_MAX, RECORDS_MAX,
-    RECORDS_PER_NAMESPACE_MAX,
+    RECORD_BYTES_MAX, RECORD_BYTES_PER_NAMESPACE_MAX, RECORD_BYTES_RESERVE, RECORD_DELETIONS_MAX,
+    RECORDS_MAX, RECORDS_PER_NAMESPACE_MAX, RECORDS_RESERVE,
 };
 use crate::reply::Rejection;
+
+/// The room that new records may fill.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::catalog) enum RecordRoom {
+    Limits,
+    /// Restores and promotions add records of their own, on which gateways rely to fence what clients hold.
+    WithReserve,
+}
 
 /// Number and size of some records.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -127,6 +135,7 @@ impl RecordStore {
         &self,
         added: impl Iterator<Item = &'a RecordRow>,
         replaced: Option<&RecordRow>,
+        room: RecordRoom,
     ) -> Result<(), Rejection> {
         let mut all = self.usage;
         let mut namespaces = BTreeMap::<&str, RecordUsage>::new();
@@ -139,11 +148,20 @@ impl RecordStore {
                 usage.subtract(replaced.map_or(RecordUsage::default(), RecordUsage::of));
             }
         }
+        let reserve = match room {
+            // The reserve may be in use, which must not keep existing records from changing.
+            RecordRoom::Limits => RecordUsage {
+                count: if all.count > self.usage.count { 0 } else { RECORDS_RESERVE },
+                bytes: if all.bytes > self.usage.bytes { 0 } else { RECORD_BYTES_RESERVE },
+            },
+            RecordRoom::WithReserve => RecordUsage { count: RECORDS_RESERVE, bytes: RECORD_BYTES_RESERVE },
+        };
         for (namespace, usage) in namespaces {
             let whose = format!("namespace {namespace:?}");
-            usage.check(&whose, RECORDS_PER_NAMESPACE_MAX, RECORD_BYTES_PER_NAMESPACE_MAX)?;
+            let count_max = RECORDS_PER_NAMESPACE_MAX + reserve.count;
+            usage.check(&whose, count_max, RECORD_BYTES_PER_NAMESPACE_MAX + reserve.bytes)?;
         }
-        all.check("the cluster", RECORDS_MAX, RECORD_BYTES_MAX)
+        all.check("the cluster", RECORDS_MAX + reserve.count, RECORD_BYTES_MAX + reserve.bytes)
     }
 
     /// Checks that everything that follows from the rows is right.

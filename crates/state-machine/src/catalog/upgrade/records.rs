@@ -8,7 +8,7 @@ use phalanx_levels::Feature;
 use prost::Message as _;
 
 use crate::catalog::Catalog;
-use crate::catalog::records::RecordRow;
+use crate::catalog::records::{RecordRoom, RecordRow};
 use crate::catalog::rows::{HeaderRow, RowId};
 use crate::recogniser::{OldTopicRecord, advice};
 use crate::reply::Rejection;
@@ -50,7 +50,11 @@ impl Catalog {
         let changed: Vec<(u64, RecordRow)> =
             rows.filter_map(|(version, row)| Some((*version, row.after_level_9()?))).collect();
         for (version, row) in changed {
-            if self.records.check_room([&row].into_iter(), self.records.row(version)).is_ok() {
+            if self
+                .records
+                .check_room([&row].into_iter(), self.records.row(version), RecordRoom::Limits)
+                .is_ok()
+            {
                 self.change_record(Some(version), row);
             }
         }
