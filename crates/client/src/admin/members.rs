@@ -143,8 +143,8 @@ impl Admin {
             let now =
                 call.await.map_err(|error| if request.shard == 0 { while_waiting(error) } else { error })?;
             if !now.moving {
-                let message =
-                    if now.failure.is_empty() { "another move replaced it".to_owned() } else { now.failure };
+                let replaced = "another move replaced it, or its name was deleted and created again";
+                let message = if now.failure.is_empty() { replaced.to_owned() } else { now.failure };
                 return if now.shard == shard { Ok(()) } else { Err(Error::Invalid { message }) };
             }
             // With shard 0, the call only polls the progress.

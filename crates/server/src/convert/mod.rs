@@ -148,7 +148,7 @@ pub fn queue_to_proto(entry: &QueueEntry) -> v1::Queue {
         version: entry.version,
         settings: Some(settings_to_proto(&entry.settings)),
         created_ms: entry.created_ms,
-        state: state_text(entry.state).to_owned(),
+        state: state_text(entry).to_owned(),
         policies: entry.policies.iter().map(policy_to_proto).collect(),
         annotations: annotations_to_proto(entry),
         updated_ms: updated_ms(entry),
@@ -165,8 +165,9 @@ fn policy_to_proto(share: &PolicyShare) -> v1::AppliedPolicy {
     }
 }
 
-pub(crate) fn state_text(state: i32) -> &'static str {
-    match QueueState::try_from(state) {
+pub(crate) fn state_text(entry: &QueueEntry) -> &'static str {
+    match QueueState::try_from(entry.state) {
+        _ if entry.is_arriving() => "live",
         Ok(QueueState::Creating) => "creating",
         Ok(QueueState::Live) => "live",
         Ok(QueueState::Deleting) => "deleting",

@@ -89,7 +89,7 @@ pub fn topic_to_proto(entry: &QueueEntry) -> v1::Topic {
         version: entry.version,
         settings: Some(topic_settings_to_proto(&entry.settings)),
         created_ms: entry.created_ms,
-        state: state_text(entry.state).to_owned(),
+        state: state_text(entry).to_owned(),
         annotations: annotations_to_proto(entry),
         updated_ms: updated_ms(entry),
         colocated_with: entry.colocated_with,
@@ -143,7 +143,7 @@ pub fn subscription_to_proto(entry: &QueueEntry) -> v1::Subscription {
         pattern: source.pattern,
         filter: source.filter,
         created_ms: entry.created_ms,
-        state: state_text(entry.state).to_owned(),
+        state: state_text(entry).to_owned(),
         annotations: annotations_to_proto(entry),
         updated_ms: updated_ms(entry),
     }
@@ -165,7 +165,7 @@ pub fn binding_to_proto(entry: &QueueEntry) -> v1::Binding {
         pattern: source.pattern,
         filter: source.filter,
         created_ms: entry.created_ms,
-        state: state_text(entry.state).to_owned(),
+        state: state_text(entry).to_owned(),
         annotations: annotations_to_proto(entry),
         updated_ms: updated_ms(entry),
     }

@@ -13,6 +13,7 @@ use std::time::Duration;
 use phalanx_state_machine::catalog::{QueueEntry, QueueState};
 use phalanx_state_machine::command::QueueSettings;
 use phalanx_state_machine::ids::{NodeId, QueueUid, RaftGroupId};
+use phalanx_state_machine::reply::Rejection;
 use std::sync::Arc;
 use tonic::Status;
 
@@ -52,6 +53,14 @@ pub struct LocalQueue {
 }
 
 impl LocalQueue {
+    /// Makes the caller look the queue up again if this shard has only its frozen copy, or none.
+    pub(crate) fn check_not_moved(&self) -> Result<(), Status> {
+        if self.replica.group.read(|machine| machine.is_closed_or_moved(self.uid)) {
+            return Err(status::from_rejection(&Rejection::Moved));
+        }
+        Ok(())
+    }
+
     /// A queue of the replica's shard, with the settings that the catalog has.
     pub(crate) fn of_entry(replica: &Arc<Replica>, entry: &QueueEntry) -> Self {
         let is_declared = entry.declaration.is_some();

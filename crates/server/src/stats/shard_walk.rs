@@ -13,7 +13,7 @@ use phalanx_state_machine::command::QueueKind;
 use phalanx_state_machine::ids::{QueueUid, RaftGroupId, TimestampMs};
 use phalanx_state_machine::limits::GATEWAY_PREFIX;
 use phalanx_state_machine::limits::SOURCES_MAX;
-use phalanx_state_machine::machine::QueueActivity;
+use phalanx_state_machine::machine::{Machine, QueueActivity};
 use phalanx_state_machine::recogniser::redrive_leaves_deferred;
 
 use super::node_history::NodeHistory;
@@ -30,6 +30,8 @@ const VIEWS_MAX: usize = 16;
 pub struct ShardWalk {
     shard: RaftGroupId,
     cached_until_ms: MonotonicMs,
+    /// A queue that has moved since would be listed by both of its shards, or by neither.
+    migration_mark: Option<(u64, u32)>,
     /// The rows of each namespace, sorted by uid.
     by_namespace: BTreeMap<String, Vec<v1::QueueStats>>,
     /// The cached views, oldest first.
@@ -87,7 +89,10 @@ impl NodeStats {
     pub async fn walk(&self, replica: &Replica) -> Arc<ShardWalk> {
         let slot = Arc::clone(self.walks.lock().entry(replica.id()).or_default());
         let mut kept = slot.lock().await;
-        if let Some(walk) = kept.as_ref().filter(|walk| walk.is_recent(self.monotonic_ms())) {
+        let migration_mark = replica.group.read(Machine::migration_mark);
+        if let Some(walk) = kept.as_ref().filter(|walk| walk.is_recent(self.monotonic_ms()))
+            && walk.migration_mark == migration_mark
+        {
             return Arc::clone(walk);
         }
         let context = self.walk_context(replica).await;
@@ -108,7 +113,13 @@ impl NodeStats {
         .await;
         let shard = replica.id();
         let cached_until_ms = self.monotonic_ms() + walk_cache_ms(count);
-        let walk = Arc::new(ShardWalk { shard, cached_until_ms, by_namespace, views: Mutex::default() });
+        let walk = Arc::new(ShardWalk {
+            shard,
+            cached_until_ms,
+            migration_mark,
+            by_namespace,
+            views: Mutex::default(),
+        });
         *kept = (count > QUEUES_PER_LOCK).then(|| Arc::clone(&walk));
         walk
     }

@@ -42,7 +42,11 @@ impl Catalog {
     ) -> Result<QueueUid, Rejection> {
         self.check_target_has_no_parts(&command.namespace, &command.target, "a binding")?;
         let is_new = self.lookup(&command.namespace, &command.name).is_none();
-        let target = self.lookup(&command.namespace, &command.target).filter(|target| {
+        let target = self.lookup(&command.namespace, &command.target);
+        if is_new && target.is_some_and(QueueEntry::is_arriving) {
+            return Err(Rejection::Moved);
+        }
+        let target = target.filter(|target| {
             let state =
                 if is_new { target.state() == QueueState::Live && !target.is_deleted() } else { true };
             state && matches!(target.kind(), QueueKind::Queue | QueueKind::Topic)

@@ -34,6 +34,14 @@ impl QueueEntry {
     }
 }
 
+impl QueueEntry {
+    /// Whether it has moved, and its new shard has yet to confirm that. To clients it is live throughout.
+    #[must_use]
+    pub fn is_arriving(&self) -> bool {
+        self.state() == QueueState::Creating && self.last_migration_id != 0
+    }
+}
+
 impl Catalog {
     /// The feature level of the cluster. Commands of a higher one are rejected, since some node may not know
     /// them.

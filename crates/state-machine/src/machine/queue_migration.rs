@@ -97,6 +97,12 @@ impl Machine {
             || self.restoring.as_ref().is_some_and(|restoring| restoring.has_migrated(uid))
     }
 
+    /// A value that changes whenever a queue arrives at this shard or leaves it.
+    #[must_use]
+    pub fn migration_mark(&self) -> Option<(u64, u32)> {
+        self.migrations.values().map(|migration| (migration.id, migration.to_row().phase)).max()
+    }
+
     /// All queues, topics, subscriptions and bindings whose rows this shard has in full, each with whether
     /// the shard serves it. It does not serve those that are closed or not open yet.
     #[must_use]

@@ -363,6 +363,34 @@ fn queues_that_were_created_to_share_a_shard_move_together() {
 }
 
 #[test]
+fn a_binding_to_a_queue_that_is_arriving_at_its_shard_is_retried_instead_of_refused() {
+    let mut driver = started(3);
+    let topic = CreateQueue {
+        namespace: "default".into(),
+        name: "news".into(),
+        kind: QueueKind::Topic.into(),
+        ..CreateQueue::default()
+    };
+    let binding = CommandKind::CreateQueue(CreateQueue {
+        name: "news/orders".into(),
+        kind: QueueKind::Binding.into(),
+        topic: "news".into(),
+        target: "orders".into(),
+        ..topic.clone()
+    });
+    let news = row(driver.one(CommandKind::CreateQueue(topic)));
+    let orders = row(driver.one(create("orders")));
+    assert!(!orders.is_arriving());
+    driver.apply(vec![confirm(news.uid, 1), confirm(orders.uid, 1)]);
+    driver.one(move_to("orders", orders.group % 3 + 1));
+    let number = begin(&mut driver, orders.uid);
+    driver.one(step(orders.uid, number, MoveStep::Switch));
+    assert_eq!(driver.one(binding.clone()), Reply::Rejected(Rejection::Moved));
+    driver.one(confirm(orders.uid, 1));
+    assert_eq!(row(driver.one(binding)).target, "orders");
+}
+
+#[test]
 fn a_shard_closes_and_opens_together_what_moves_together() {
     let mut driver = Driver::new(MachineKind::Shard(1));
     let put = |uid| CommandKind::PutQueue(PutQueue { uid, version: 1, ..PutQueue::default() });

@@ -114,7 +114,9 @@ async fn same_shard(scope: &Scope, txn_id: &[u8], entity: &Entity) -> Result<(),
     let Some(other) = previous.filter(|other| *other != entity.name) else { return Ok(()) };
     let admin = scope.own_client().admin();
     let shard = admin.queue_info(&other).await?.queue.shard;
-    if admin.queue_info(&entity.name).await?.queue.shard == shard {
+    let own_shard = admin.queue_info(&entity.name).await?.queue.shard;
+    // Both may have moved between the two reads.
+    if own_shard == shard || admin.queue_info(&other).await?.queue.shard == own_shard {
         return Ok(());
     }
     let name = &entity.name;

@@ -94,6 +94,7 @@ pub(super) async fn read(
     deadline: Instant,
 ) -> Result<v1::GroupHold, Status> {
     linearize(&local.replica, time_left(deadline)).await?;
+    local.check_not_moved()?;
     match current(&local, consumer) {
         Some(hold) => Ok(hold),
         // Only an entry makes the end certain: the clock of the next leader may be behind this one.

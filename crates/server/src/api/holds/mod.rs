@@ -8,7 +8,7 @@ use phalanx_levels::Feature;
 use phalanx_proto::v1;
 use phalanx_proto::v1::holds_server::Holds;
 use phalanx_state_machine::ids::Id128;
-use phalanx_state_machine::reply::{HeldGroup, Rejection};
+use phalanx_state_machine::reply::HeldGroup;
 use tonic::{Request, Response, Status};
 
 use super::admin_call::{AdminApi, AdminCall, RequestTarget};
@@ -18,10 +18,10 @@ use super::messages::{pull_waiting, queue_target};
 use super::queues::peek::queue_gone;
 use super::retry::time_left;
 use crate::auth::authorize::{self, Rule};
+use crate::convert;
 use crate::net::forward::CallKind;
 use crate::routing::catalog_reader::{check_supported, linearize};
 use crate::routing::router::LocalQueue;
-use crate::{convert, status};
 
 #[tonic::async_trait]
 impl Holds for AdminApi {
@@ -74,6 +74,7 @@ impl Holds for AdminApi {
         check_supported(call.state, Feature::Holds, "reading a group's state")?;
         let serve = async |local: LocalQueue| {
             linearize(&local.replica, time_left(call.deadline)).await?;
+            local.check_not_moved()?;
             let found =
                 local.replica.group.read(|machine| machine.group_state(local.uid, &call.request.group));
             let (state, holder) = found.ok_or_else(|| not_here(&local))?;
@@ -96,6 +97,7 @@ impl Holds for AdminApi {
         let size = if *page_size == 0 { GROUPS_PAGE_DEFAULT } else { GROUPS_PAGE_MAX.min(*page_size) };
         let serve = async |local: LocalQueue| {
             linearize(&local.replica, time_left(call.deadline)).await?;
+            local.check_not_moved()?;
             if page_token.is_empty() && state_updated_after_ms.is_none() {
                 pull_waiting(&local, call.deadline).await?;
             }
@@ -131,10 +133,7 @@ fn admit_holder<'a>(
 
 /// The error for a queue that was moved or deleted after its name was looked up.
 fn not_here(local: &LocalQueue) -> Status {
-    match local.replica.group.read(|machine| machine.is_closed_or_moved(local.uid)) {
-        true => status::from_rejection(&Rejection::Moved),
-        false => queue_gone(),
-    }
+    local.check_not_moved().err().unwrap_or_else(queue_gone)
 }
 
 fn hold_to_proto(local: &LocalQueue, held: HeldGroup) -> v1::GroupHold {

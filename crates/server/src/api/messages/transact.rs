@@ -470,6 +470,8 @@ async fn find_on_shard(
     if entry.group == local.replica.id() {
         return Ok(entry);
     }
+    // The queue that has led to this shard may have moved since, together with this one.
+    local.check_not_moved()?;
     let text = format!(
         "{name:?} is on shard {}, others of this transaction are on shard {}: a transaction settles deliveries of one shard; create such queues with \
          colocate_with",

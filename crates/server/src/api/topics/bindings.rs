@@ -126,7 +126,7 @@ impl Bindings for AdminApi {
 /// The binding as clients read it: its state also says whether the target was deleted.
 fn binding_with_state(state: &NodeState, entry: &QueueEntry) -> v1::Binding {
     let mut binding = binding_to_proto(entry);
-    if entry.state() == QueueState::Live && is_target_deleted(state, entry) {
+    if (entry.state() == QueueState::Live || entry.is_arriving()) && is_target_deleted(state, entry) {
         TARGET_DELETED.clone_into(&mut binding.state);
     }
     binding
