@@ -331,6 +331,7 @@ fn is_plain_item(item: &v1::SettleItem) -> bool {
         && item.details.is_none()
         && item.ack_order == 0
         && item.end_reason == 0
+        && !item.expired
 }
 
 fn is_plain_nack(item: &v1::SettleItem, delay_ms: u64) -> bool {

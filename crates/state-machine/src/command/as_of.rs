@@ -146,6 +146,7 @@ fn item_as_of(item: &SettleItem, level: u32) -> Option<SettleItem> {
         FailedParks: failed;
         GroupModes: ack_order;
         SeenReleases: seen;
+        Presence: expired;
     });
     // Late nacks came after late acks, in the same field.
     if !Feature::ReceiverOptions.is_in(level) && item.late.is_some() && item.action() == SettleAction::Nack {

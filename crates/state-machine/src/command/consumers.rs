@@ -337,6 +337,9 @@ pub struct SettleItem {
     /// Ack: how the books count the message, if not as acknowledged.
     #[prost(enumeration = "EndReason", tag = "85")]
     pub end_reason: i32,
+    /// Reject: the message leaves as expired, unless the queue waits for another consumer.
+    #[prost(bool, tag = "300")]
+    pub expired: bool,
 }
 
 /// Names a delivery whose lease the machine may have forgotten.

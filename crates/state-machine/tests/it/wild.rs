@@ -195,6 +195,7 @@ fn settle(rng: &mut Rng) -> Settle {
             header_changes: rng.chance(5).then(|| header_changes(rng)),
             failed: rng.chance(20),
             seen: rng.chance(50),
+            expired: rng.chance(20),
             end_reason: if rng.chance(80) { 0 } else { rng.below(80) as i32 },
             ack_order: if rng.chance(80) { 0 } else { rng.below(4) as i32 },
         })

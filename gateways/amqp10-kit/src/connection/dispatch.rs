@@ -82,6 +82,7 @@ impl Connection {
             Event::Flow { link, drain, .. } => {
                 let inbox = core.inboxes.get_mut(&link)?;
                 inbox.is_draining = drain;
+                inbox.flow_at.get_or_insert_with(Instant::now);
                 inbox.push(LinkEvent::Flow);
             }
             Event::Transfer { delivery, message_format, settled, state, payload } => {

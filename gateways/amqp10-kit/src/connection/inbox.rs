@@ -4,6 +4,7 @@ use std::task::{Context, Poll, Waker};
 
 use phalanx_amqp10_wire::{DeliveryState, Error};
 use phalanx_gateway::Reservation;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::order::SessionOrder;
@@ -11,6 +12,8 @@ use super::{FRAME_BYTES_MAX, LinkEvent};
 
 pub(super) struct Inbox {
     pub(super) is_draining: bool,
+    /// The arrival of the first flow frame that the link has not asked about.
+    pub(super) flow_at: Option<Instant>,
     pub(super) is_ended_by_peer: bool,
     pub(super) is_closed_by_peer: bool,
     /// Why the link has ended, unless the peer has ended it.
@@ -33,6 +36,7 @@ impl Inbox {
     pub(super) fn new(memory: Reservation, admission: Reservation, ended: CancellationToken) -> Self {
         Self {
             is_draining: false,
+            flow_at: None,
             is_ended_by_peer: false,
             is_closed_by_peer: false,
             error: None,

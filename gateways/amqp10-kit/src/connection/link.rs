@@ -126,6 +126,11 @@ impl LinkHandle {
         self.shared.core.lock().engine.credit(self.id)
     }
 
+    /// The arrival of the first flow frame since the last call. The link's task may have been busy then.
+    pub(crate) fn take_flow_time(&self) -> Option<Instant> {
+        self.shared.core.lock().inboxes.get_mut(&self.id)?.flow_at.take()
+    }
+
     pub fn add_credit(&self, count: u32) {
         self.shared.change(|core| core.engine.add_credit(self.id, count));
     }

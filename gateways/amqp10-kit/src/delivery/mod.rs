@@ -1,6 +1,7 @@
 //! Links on which clients receive. A link's credit becomes that of a consumer, so a message is leased only
 //! when the client has asked for it.
 
+mod demand_time;
 mod dispositions;
 mod leases;
 mod settlement;

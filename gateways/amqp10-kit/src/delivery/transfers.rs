@@ -6,10 +6,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use phalanx_amqp10_wire::{SendError, SenderSettleMode};
 use phalanx_client::{Client, EncodedDelivery, EndReason, ReceivedMessage, SettleItem, SettleOutcome};
+use phalanx_gateway::Features;
 use phalanx_gateway::deliver::{Feed, outlast_outage};
 use phalanx_gateway::metrics::IntCounter;
+use phalanx_levels::Feature;
 use tokio::time::{Instant, sleep_until};
 
+use super::demand_time::DemandTime;
 use super::leases::LeaseHistory;
 use super::{Decline, Encoder, Leases, check_blocked, check_refusal};
 use crate::connection::Link;
@@ -25,6 +28,7 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 pub struct LinkFeed<'a> {
     pub feed: &'a Feed,
     pub client: &'a Client,
+    pub features: &'a Features,
     pub queue: &'a str,
     /// `None` if locks outlive the link.
     pub leases: Option<&'a Leases>,
@@ -35,6 +39,7 @@ pub struct LinkFeed<'a> {
 pub(super) struct Transfers<'a> {
     link: &'a Link,
     source: LinkFeed<'a>,
+    demand_time: DemandTime,
     retry_at: Option<Instant>,
     /// The pauses for a full connection since the last transfer.
     blocked_for: Duration,
@@ -42,19 +47,23 @@ pub(super) struct Transfers<'a> {
 
 impl<'a> Transfers<'a> {
     pub(super) fn new(link: &'a Link, source: LinkFeed<'a>) -> Self {
-        Self { link, source, retry_at: None, blocked_for: Duration::ZERO }
+        Self { link, source, demand_time: DemandTime::default(), retry_at: None, blocked_for: Duration::ZERO }
     }
 
     /// Gives the feed the link's credit, and responds to a drain that is complete.
-    pub(super) fn pass_credit_on(&self, may_raise: bool) {
+    pub(super) fn pass_credit_on(&mut self, may_raise: bool) {
         let feed = self.source.feed;
         if self.link.is_draining() && (self.credit() == 0 || feed.is_drained()) {
             self.link.finish_drain();
             // The client's next drain may have come already, and must not count as the same.
             feed.set_credit(0, false, may_raise);
+            self.demand_time.note_credit(0, None);
         }
+        let flow_at = self.link.take_flow_time();
+        let credit = self.credit();
+        self.demand_time.note_credit(credit, flow_at);
         feed.share_with(self.link.link_count());
-        feed.set_credit(self.credit(), self.link.is_draining(), may_raise);
+        feed.set_credit(credit, self.link.is_draining(), may_raise);
     }
 
     /// `true`: [`Self::write`] is due. `false`: a drain is complete. Cancel safe.
@@ -91,6 +100,9 @@ impl<'a> Transfers<'a> {
         }
         let mut unsent = run.iter().map(EncodedDelivery::decode).collect();
         let result = self.write_batch(&mut unsent).await;
+        if self.credit() == 0 {
+            self.demand_time.note_used_up();
+        }
         if !unsent.is_empty() {
             feed.give_back(unsent.iter().map(|received| received.token));
         }
@@ -112,6 +124,9 @@ impl<'a> Transfers<'a> {
 
     /// Leaves the messages that it has neither written nor settled.
     async fn write_batch(&mut self, unsent: &mut Vec<ReceivedMessage>) -> Result<(), Error> {
+        if unsent.iter().any(|received| self.demand_time.is_too_late_for(received)) {
+            Box::pin(self.expire_unasked(unsent)).await?;
+        }
         self.source.encoder.prepare(unsent).await?;
         self.settle_declined(unsent);
         let encoded: Vec<_> = unsent.iter().map(|received| self.source.encoder.encode(received)).collect();
@@ -144,6 +159,33 @@ impl<'a> Transfers<'a> {
                 return check_blocked(self.blocked_for);
             }
         }
+    }
+
+    /// Lets the messages expire whose time had ended before the client asked, unless the queue has kept them
+    /// for another consumer too (ADR 0099).
+    async fn expire_unasked(&self, unsent: &mut Vec<ReceivedMessage>) -> Result<(), Error> {
+        let LinkFeed { feed, client, features, queue, .. } = self.source;
+        let overdue = unsent.iter().filter(|received| self.demand_time.is_too_late_for(received));
+        let items: Vec<_> = overdue.map(|received| SettleItem::expire(received.token)).collect();
+        if items.is_empty() || !features.has(Feature::Presence) {
+            return Ok(());
+        }
+        let outcomes =
+            outlast_outage(|| !self.link.has_ended(), |_| client.settle_as(queue, feed.consumer(), &items))
+                .await?;
+        let has_ended = |(_, outcome): &(_, _)| !matches!(outcome, SettleOutcome::Extended { .. });
+        let ended: BTreeSet<u64> = items
+            .iter()
+            .map(SettleItem::token)
+            .zip(outcomes)
+            .filter(has_ended)
+            .map(|(token, _)| token)
+            .collect();
+        unsent.retain(|received| !ended.contains(&received.token));
+        feed.memory().note_settled();
+        // A drain must look for other messages in their place.
+        feed.decline(std::iter::empty(), false);
+        Ok(())
     }
 
     /// Settles the declined messages. Also removes the messages behind a requeued one in its group, since the

@@ -146,6 +146,7 @@ async fn consume(
     let source = LinkFeed {
         feed: &feed,
         client: leases.client(),
+        features: &scope.state.features,
         queue: &queue.name,
         leases: Some(leases),
         encoder: Box::new(encoder),

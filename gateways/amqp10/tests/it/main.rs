@@ -9,6 +9,7 @@ mod failover;
 mod groups;
 mod memory;
 mod nodes;
+mod presence;
 mod priorities;
 mod receiving;
 mod sending;

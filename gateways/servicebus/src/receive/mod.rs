@@ -78,6 +78,7 @@ pub(crate) async fn deliver(
         let source = LinkFeed {
             feed: &feed,
             client: &scope.client,
+            features: &scope.state.features,
             queue: &entity.name,
             leases: None,
             encoder: Box::new(encoder),

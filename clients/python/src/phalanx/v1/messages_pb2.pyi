@@ -549,7 +549,7 @@ class TokenRange(_message.Message):
     def __init__(self, first: _Optional[int] = ..., last: _Optional[int] = ...) -> None: ...
 
 class SettleItem(_message.Message):
-    __slots__ = ("action", "tokens", "up_to", "delay_ms", "lease_ms", "late", "details", "headers", "failed", "seen", "ack_order", "end_reason")
+    __slots__ = ("action", "tokens", "up_to", "delay_ms", "lease_ms", "late", "details", "headers", "failed", "seen", "ack_order", "end_reason", "expired")
     ACTION_FIELD_NUMBER: _ClassVar[int]
     TOKENS_FIELD_NUMBER: _ClassVar[int]
     UP_TO_FIELD_NUMBER: _ClassVar[int]
@@ -562,6 +562,7 @@ class SettleItem(_message.Message):
     SEEN_FIELD_NUMBER: _ClassVar[int]
     ACK_ORDER_FIELD_NUMBER: _ClassVar[int]
     END_REASON_FIELD_NUMBER: _ClassVar[int]
+    EXPIRED_FIELD_NUMBER: _ClassVar[int]
     action: SettleAction
     tokens: _containers.RepeatedCompositeFieldContainer[TokenRange]
     up_to: int
@@ -574,7 +575,8 @@ class SettleItem(_message.Message):
     seen: bool
     ack_order: AckOrder
     end_reason: EndReason
-    def __init__(self, action: _Optional[_Union[SettleAction, str]] = ..., tokens: _Optional[_Iterable[_Union[TokenRange, _Mapping]]] = ..., up_to: _Optional[int] = ..., delay_ms: _Optional[int] = ..., lease_ms: _Optional[int] = ..., late: _Optional[_Union[LateAck, _Mapping]] = ..., details: _Optional[_Union[RejectDetails, _Mapping]] = ..., headers: _Optional[_Union[HeaderChanges, _Mapping]] = ..., failed: bool = ..., seen: bool = ..., ack_order: _Optional[_Union[AckOrder, str]] = ..., end_reason: _Optional[_Union[EndReason, str]] = ...) -> None: ...
+    expired: bool
+    def __init__(self, action: _Optional[_Union[SettleAction, str]] = ..., tokens: _Optional[_Iterable[_Union[TokenRange, _Mapping]]] = ..., up_to: _Optional[int] = ..., delay_ms: _Optional[int] = ..., lease_ms: _Optional[int] = ..., late: _Optional[_Union[LateAck, _Mapping]] = ..., details: _Optional[_Union[RejectDetails, _Mapping]] = ..., headers: _Optional[_Union[HeaderChanges, _Mapping]] = ..., failed: bool = ..., seen: bool = ..., ack_order: _Optional[_Union[AckOrder, str]] = ..., end_reason: _Optional[_Union[EndReason, str]] = ..., expired: bool = ...) -> None: ...
 
 class HeaderChanges(_message.Message):
     __slots__ = ("set", "remove")

@@ -29,6 +29,7 @@ use super::{MessagesApi, QueueCall, header_changes, queue_target, serve_at_leade
 use crate::auth::access::Allowance;
 use crate::auth::authorize;
 use crate::convert;
+use crate::leader_tasks::absent_consumers;
 use crate::net::forward::CallKind;
 use crate::routing::catalog_reader::{check_option_level, check_supported};
 use crate::routing::dependencies;
@@ -117,6 +118,11 @@ async fn serve(
     items: Vec<SettleItem>,
     (deadline, allowance): (Instant, &Allowance),
 ) -> Result<v1::SettleResponse, Status> {
+    if items.iter().any(|item| item.expired) {
+        // Most absent consumers have asked for nothing, which ends their waits when they return.
+        let time_left = deadline.saturating_duration_since(Instant::now());
+        absent_consumers::let_return(&local.replica, local.uid, time_left).await;
+    }
     let command = command(local.uid, consumer, items);
     match local.replica.batcher.enqueue(command, deadline)?.await? {
         Reply::Settled { outcomes } => {
@@ -211,6 +217,9 @@ fn item_from_proto(item: &v1::SettleItem) -> Result<SettleItem, Status> {
     if item.seen && action != SettleAction::Release {
         return Err(status::invalid("items.seen", "is only for a release"));
     }
+    if item.expired && (action != SettleAction::Reject || item.details.is_some()) {
+        return Err(status::invalid("items.expired", "is only for a reject without details"));
+    }
     let is_plain_ack = action == SettleAction::Ack && item.late.is_none() && item.ack_order == 0;
     if item.end_reason != 0 && (!is_plain_ack || v1::EndReason::try_from(item.end_reason).is_err()) {
         return Err(status::invalid("items.end_reason", "must be known, and is only for a plain ack"));
@@ -230,6 +239,7 @@ fn item_from_proto(item: &v1::SettleItem) -> Result<SettleItem, Status> {
         group_state: None,
         failed: item.failed,
         seen: item.seen,
+        expired: item.expired,
         ack_order: item.ack_order,
         end_reason: item.end_reason,
         late: item.late.map(|late| LateAck { sequence: late.sequence, attempt: late.attempt }),

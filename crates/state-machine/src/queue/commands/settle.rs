@@ -132,6 +132,9 @@ impl Queue {
                 };
                 return Err(Rejection::Invalid(text.into()));
             }
+            if item.expired {
+                return Err(Rejection::Invalid("a transaction rejects no delivery as expired".into()));
+            }
             if item.ack_order() != AckOrder::Any {
                 return Err(Rejection::Invalid("the acks of a transaction have no ack_order".into()));
             }
@@ -274,6 +277,14 @@ impl Queue {
                 }
                 self.ack_run(run, item.end_reason().or(EndReason::Acked));
                 SettleResult::Acked
+            }
+            // The client of another consumer may have asked in time, and then somebody must get the message.
+            SettleAction::Reject if item.expired && self.waits_for_other_than(run.first.consumer) => {
+                SettleResult::Extended(run.first.deadline_ms)
+            }
+            SettleAction::Reject if item.expired => {
+                self.end_and_expire(token, context.now_ms, context.level);
+                SettleResult::Rejected
             }
             SettleAction::Reject => {
                 self.end_and_reject(token, context.now_ms, context.level);

@@ -27,6 +27,8 @@ use crate::rows::WaitRow;
 
 /// Maximum number of absent consumers whose windows one send adds up.
 const ROOM_CONSUMERS_MAX: usize = 256;
+/// Maximum number of leases that the drain of an awaited consumer examines.
+const RECENT_LEASES_MAX: u64 = 4_096;
 
 impl Queue {
     /// Starts to wait for all consumers whose streams the cluster is about to end.
@@ -64,6 +66,20 @@ impl Queue {
     /// Whether the queue waits for any consumer, absent or back.
     pub(crate) fn has_waits(&self) -> bool {
         self.consumers.has_waits()
+    }
+
+    pub(in crate::queue) fn waits_for_other_than(&self, number: u64) -> bool {
+        self.consumers.waits().any(|(_, awaited)| awaited != number)
+    }
+
+    /// Whether another consumer has just been given an overdue message while the queue waits for this one.
+    pub(in crate::queue) fn has_lost_overdue_to_other(&self, number: u64, now_ms: TimestampMs) -> bool {
+        let leases = self.messages.leases();
+        let recent = leases.next_token().saturating_sub(RECENT_LEASES_MAX)..leases.next_token();
+        self.consumers.wait_of(number).is_some()
+            && recent.filter_map(|token| leases.get(token)).any(|lease| {
+                lease.consumer != number && self.expiry(lease.sequence).is_some_and(|end_ms| end_ms <= now_ms)
+            })
     }
 
     /// Restarts the waits after a migration, during which nobody could attach.

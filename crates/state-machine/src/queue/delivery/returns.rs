@@ -79,6 +79,20 @@ impl Queue {
         }
     }
 
+    /// Ends a lease whose message only a wait for a consumer had kept from expiring: see `presence`.
+    pub(in crate::queue) fn end_and_expire(&mut self, token: Token, now_ms: TimestampMs, level: u32) {
+        self.totals.expired += 1;
+        let reason = LeaveReason::Expired;
+        let Some(target) = self.dead_letter_target(reason) else {
+            return self.end_and_remove(token, SettleResult::Rejected, EndReason::Expired);
+        };
+        let end = LeaseEnd { reason: ReturnReason::ConsumerClosed, now_ms };
+        let transfer = PendingTransfer { target, reason, left_ms: now_ms };
+        if let Some(lease) = self.move_leased_to_outbox(token, end, transfer, level) {
+            self.consumers.record_result(lease.consumer, token, SettleResult::Rejected);
+        }
+    }
+
     /// Ends a lease and parks its message until a consumer asks for it by sequence. Its group is not blocked.
     pub(in crate::queue) fn end_and_defer(&mut self, token: Token, now_ms: TimestampMs, level: u32) {
         self.end_and_park(token, LeaseEnd { reason: ReturnReason::Nacked, now_ms }, deferral_at(level));
@@ -123,8 +137,8 @@ impl Queue {
         let lease = self.messages.move_leased_to_outbox(&mut self.consumers, token, end, transfer, level)?;
         self.finish_acks(waiting);
         self.totals.dead += u64::from(transfer.reason.is_dead_letter());
-        if let Some(holder) = self.consumers.get(lease.consumer).filter(|_| Feature::LastHolder.is_in(level))
-        {
+        let names_holder = Feature::LastHolder.is_in(level) && transfer.reason != LeaveReason::Expired;
+        if let Some(holder) = self.consumers.get(lease.consumer).filter(|_| names_holder) {
             self.messages.set_last_holder(&holder.name);
         }
         Some(lease)

@@ -5,12 +5,13 @@ use std::collections::BTreeSet;
 use phalanx_levels::Feature;
 use phalanx_state_machine::command::{
     AssignSelected, Attach, CommandKind, Credit, DeliveryOptions, Detach, DetachWait, GroupMode, HandOver,
-    HandOverStep, NewMessage, Overflow, QueueSettings, SelectedMessages, Send, SetCredit,
+    HandOverStep, NewMessage, Overflow, QueueSettings, SelectedMessages, Send, SetCredit, SettleAction,
+    SettleItem, TokenRange,
 };
 use phalanx_state_machine::ids::Id128;
 use phalanx_state_machine::limits::{CATCH_UP_MS, LATE_SENDS_MS, OVERDUE_KEPT_MS, PRESENCE_WAIT_MS};
 use phalanx_state_machine::machine::{MatchSet, NodeProcess};
-use phalanx_state_machine::reply::Reply;
+use phalanx_state_machine::reply::{Reply, SettleResult};
 
 use super::scenario::{Received, Scenario, UID, id, message};
 
@@ -144,6 +145,65 @@ fn a_consumer_that_asks_for_nothing_gets_no_message_that_expires_after_its_retur
         queue.delivered("ann").expect_empty();
         assert_eq!(queue.info().expired_total, 1);
     }
+}
+
+#[test]
+fn a_kept_message_that_nobody_had_asked_for_ends_as_expired_and_its_group_goes_on() {
+    let level = Feature::Presence.level();
+    for (level, expired_count) in [(level, 1), (level - 1, 0)] {
+        let mut queue = Scenario::at_level(level, QueueSettings::default());
+        queue.at(0).send(&["g:a", "g:b"]);
+        let tokens = queue.at(1).attach("ann", 1, 8).expect(&["a", "b"]);
+        let first = vec![TokenRange { first: tokens[0], last: tokens[0] }];
+        let action = SettleAction::Reject.into();
+        queue
+            .at(2)
+            .settle_item("ann", SettleItem { action, tokens: first, expired: true, ..SettleItem::default() });
+        assert_eq!(queue.at(3).ack("ann", &tokens[1..]), [SettleResult::Acked]);
+        assert_eq!(queue.info().expired_total, expired_count);
+    }
+}
+
+#[test]
+fn a_late_consumer_cannot_expire_what_may_be_kept_for_another() {
+    let mut queue = interrupted(QueueSettings { ttl_ms: 1, ..QueueSettings::default() });
+    let tokens = queue.at(30).attach("bob", 1, 8).expect(&["a", "b"]);
+    let action = SettleAction::Reject.into();
+    let expire = SettleItem { action, up_to: tokens[0], expired: true, ..SettleItem::default() };
+    assert!(matches!(queue.at(31).settle_item("bob", expire)[..], [SettleResult::Extended(_)]));
+    assert_eq!(queue.at(32).ack("bob", &tokens), [SettleResult::Acked; 2]);
+}
+
+#[test]
+fn a_drain_that_returns_second_keeps_the_first_consumer_from_expiring_its_message() {
+    let mut queue = Scenario::new().ttl_ms(1);
+    let credit = |messages| Credit { messages, bytes: u64::MAX };
+    let pulling = |incarnation| Attach { credit: Some(credit(0)), ..stream(id("ann"), incarnation) };
+    queue.at(0).attach_as(pulling(1));
+    queue.at(10).term(2);
+    queue.at(20).send(&["a"]);
+    let tokens = queue.at(30).attach("bob", 1, 8).expect(&["a"]);
+    queue.at(31).attach_as(pulling(2));
+    let drain = SetCredit { uid: UID, consumer: id("ann"), incarnation: 2, credit: credit(1), drain: true };
+    queue.at(32).apply(CommandKind::SetCredit(drain));
+    let action = SettleAction::Reject.into();
+    let expire = SettleItem { action, up_to: tokens[0], expired: true, ..SettleItem::default() };
+    assert!(matches!(queue.at(33).settle_item("bob", expire)[..], [SettleResult::Extended(_)]));
+}
+
+#[test]
+fn a_consumer_that_returns_without_credit_keeps_no_overdue_message() {
+    let mut queue = Scenario::new().ttl_ms(1);
+    let credit = Credit { messages: 0, bytes: u64::MAX };
+    let pulling = |incarnation| Attach { credit: Some(credit), ..stream(id("ann"), incarnation) };
+    queue.at(0).attach_as(pulling(1));
+    queue.at(10).term(2);
+    queue.at(20).send(&["a"]);
+    queue.at(30).attach_as(pulling(2));
+    let set = SetCredit { uid: UID, consumer: id("ann"), incarnation: 2, credit, drain: false };
+    queue.at(31).apply(CommandKind::SetCredit(set));
+    queue.at(32).attach("bob", 1, 8).expect_empty();
+    assert_eq!(queue.info().expired_total, 1);
 }
 
 #[test]

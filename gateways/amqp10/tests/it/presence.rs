@@ -1,0 +1,44 @@
+//! Messages whose time to live ends while their queue has no leader.
+
+use std::time::Duration;
+
+use phalanx_client::{Message, Peek, QueueSettings};
+use phalanx_gateway::{OpenDirectory, Peer};
+use phalanx_gateway_amqp10::{Amqp10Gateway, Settings};
+use phalanx_gateway_testkit::{GatewayHandle, MemoryCluster};
+
+use crate::receiving::bodies;
+use crate::support::{RawClient, receiver};
+
+const TIME_TO_LIVE: Duration = Duration::from_millis(500);
+
+#[tokio::test(start_paused = true)]
+async fn a_receiver_gets_such_a_message_only_if_it_had_asked_in_time() {
+    for (pause, expected) in [(TIME_TO_LIVE / 2, ["short", "long"].as_slice()), (TIME_TO_LIVE * 2, &["long"])]
+    {
+        let mut cluster = MemoryCluster::start().await;
+        let native = cluster.client(1);
+        let admin = native.admin();
+        admin.create_queue("dead", QueueSettings::default()).await.unwrap();
+        let settings = QueueSettings { dead_letter: Some("dead".into()), ..QueueSettings::default() };
+        admin.create_queue("q", settings).await.unwrap();
+        let gateway =
+            GatewayHandle::start_at::<Amqp10Gateway>(&cluster, 1, Settings::default(), OpenDirectory);
+        let mut client = RawClient::new(gateway.socket(Peer::default())).open("localhost").await;
+        let link = client.attach(receiver("q")).await.unwrap();
+        native.send("q", [Message::new("short").ttl(TIME_TO_LIVE), Message::new("long")]).await.unwrap();
+
+        cluster.lose_majority().await;
+        client.idle(pause).await;
+        client.flow(link, 2, false).await;
+        client.idle(TIME_TO_LIVE).await;
+        cluster.heal().await;
+
+        for body in expected {
+            assert_eq!(bodies(&[client.receive(link).await]), [*body]);
+        }
+        client.idle(Duration::from_secs(5)).await;
+        let dead = admin.peek("dead", Peek::default()).await.unwrap().messages;
+        assert_eq!(dead.len(), 2 - expected.len());
+    }
+}
