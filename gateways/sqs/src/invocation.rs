@@ -40,7 +40,7 @@ struct RequestIds {
 }
 
 /// What a send does with one of its ids.
-enum Step {
+enum IdUse {
     /// Asks for the receipt of an earlier send, and stores nothing.
     LookUp,
     Send,
@@ -85,11 +85,11 @@ impl Call {
         let request = SendRequest::new(&address.client, self.caller.as_deref(), &address.name);
         let request = SendRequest { may_span_parts, ..request };
         if let Some(ids) = self.request_ids(action, address) {
-            for (id, step) in self.steps(ids) {
+            for (id, id_use) in self.id_uses(ids) {
                 label(id, &mut messages);
-                let receipt = match step {
-                    Step::LookUp => Box::pin(address.client.find_receipt(&address.name, id)).await?,
-                    Step::Send => Some(
+                let receipt = match id_use {
+                    IdUse::LookUp => Box::pin(address.client.find_receipt(&address.name, id)).await?,
+                    IdUse::Send => Some(
                         self.state.publisher.send(SendRequest { id, ..request }, messages.clone()).await?,
                     ),
                 };
@@ -97,7 +97,7 @@ impl Call {
                 let is_own = !receipt.is_repeated
                     || (self.may_be_retry()
                         && (id == ids.whole
-                            || Box::pin(self.may_be_of(&receipt, address, &messages)).await?));
+                            || Box::pin(self.is_receipt_of(&receipt, address, &messages)).await?));
                 if is_own {
                     return Ok(receipt);
                 }
@@ -116,20 +116,20 @@ impl Call {
     }
 
     /// What a send does with its ids, in order, until it has a receipt of its own.
-    fn steps(&self, RequestIds { bare, whole }: RequestIds) -> impl Iterator<Item = (Id, Step)> + use<> {
+    fn id_uses(&self, RequestIds { bare, whole }: RequestIds) -> impl Iterator<Item = (Id, IdUse)> + use<> {
         let features = &self.state.features;
         // The retry of this attempt may reach a gateway of version 0.3, which knows only the bare id.
         let sends_bare = !features.is_supported(Feature::WholeRequestIds);
         // The gateway of an earlier attempt may have decided otherwise.
         let looks_up = self.may_be_retry() && !features.has_had_for(Feature::WholeRequestIds, REQUEST_WINDOW);
         let other = if sends_bare { whole } else { bare };
-        let look_up = looks_up.then_some((other, Step::LookUp));
-        look_up.into_iter().chain(sends_bare.then_some((bare, Step::Send))).chain([(whole, Step::Send)])
+        let look_up = looks_up.then_some((other, IdUse::LookUp));
+        look_up.into_iter().chain(sends_bare.then_some((bare, IdUse::Send))).chain([(whole, IdUse::Send)])
     }
 
-    /// Whether a receipt that was found under the bare id can be that of these messages. Those that have been
-    /// consumed cannot be compared, and count as equal, as they do for the gateways that make this id needed.
-    async fn may_be_of(
+    /// Whether a receipt that was found under the bare id is that of these messages. Those that have been
+    /// consumed cannot be compared, and count as different: SQS may store a message twice, but loses none.
+    async fn is_receipt_of(
         &self,
         receipt: &SendReceipt,
         address: &QueueAddress,
@@ -142,7 +142,7 @@ impl Call {
         let peek = Peek { max_messages: sequences.len() as u32, sequences, ..Peek::default() };
         let page = match self.own_client(address).admin().peek(&address.name, peek).await {
             // Unlike after an outage, a later retry could not compare them either.
-            Err(Error::Invalid { .. }) => return Ok(true),
+            Err(Error::Invalid { .. }) => return Ok(false),
             page => page?,
         };
         let is_same = |stored: &Message, new: &Message| {
@@ -151,7 +151,7 @@ impl Call {
         };
         Ok(receipt.sent.iter().zip(messages).all(|(sent, new)| {
             let stored = page.messages.iter().find(|peeked| peeked.sequence == sent.sequence);
-            stored.is_none_or(|stored| is_same(&stored.message, new))
+            stored.is_some_and(|stored| is_same(&stored.message, new))
         }))
     }
 }

@@ -32,6 +32,9 @@ use crate::wire::errors::{ApiError, OVER_LIMIT, REQUEST_THROTTLED};
 const CONSUMERS: u128 = 1_024;
 /// A visibility timeout of 0: the shortest lease.
 const LEASE_MIN: Duration = Duration::from_millis(1);
+/// A receive leases for at least this long, and then shortens the lease. If the leader changes during the
+/// call, its repetition must still find the messages, or a receive would count that no client has seen.
+const LEASE_UNTIL_RESPONSE_MIN: Duration = Duration::from_secs(5);
 /// How long SQS recognises a `ReceiveRequestAttemptId`.
 const ATTEMPT_ID_WINDOW: Duration = Duration::from_secs(300);
 /// A smaller queue does not reach the limit of messages in flight while its counts are cached.
@@ -86,7 +89,9 @@ pub(super) async fn receive(call: &Call, mut input: Input) -> Result<Answer, Api
     let settings = &queue.info.queue.settings;
     options.returns_last = !queue.is_fifo() && settings.dead_letter.is_none() && settings.backoff.is_none();
     options.remember_for = attempt_id.is_some().then_some(ATTEMPT_ID_WINDOW);
-    options.lease = lease.map(|seconds| Duration::from_secs(seconds as u64).max(LEASE_MIN));
+    let lease = lease.map(|seconds| Duration::from_secs(seconds as u64).max(LEASE_MIN));
+    let is_short = lease.or(settings.lease).is_some_and(|lease| lease < LEASE_UNTIL_RESPONSE_MIN);
+    options.lease = if is_short { Some(LEASE_UNTIL_RESPONSE_MIN) } else { lease };
     let mut receive = PendingReceive {
         consumer: consumer(&queue, request_id),
         address,
@@ -122,6 +127,9 @@ pub(super) async fn receive(call: &Call, mut input: Input) -> Result<Answer, Api
     }
     let Some(first) = received.first() else { return Ok(Answer::from(json!({}))) };
     let uid = call.current_uid(&receive.address, &queue, first.queue_uid, first.sequence).await;
+    if is_short && let Err(error) = Box::pin(receive.shorten_leases(call, &received, lease)).await {
+        tracing::debug!(%error, "messages stay hidden for longer than their visibility timeout");
+    }
     let mut shown = Vec::new();
     for message in received {
         let id = ids.of_received(uid, message.sequence, &message.message);
@@ -209,6 +217,24 @@ impl PendingReceive {
             self.consumer = consumer(queue, request_id);
             self.returns_messages = true;
         }
+    }
+
+    /// Gives the messages their visibility timeout: `asked`, or else the queue's, which may have changed
+    /// during a long poll.
+    async fn shorten_leases(
+        &self,
+        call: &Call,
+        received: &[ReceivedMessage],
+        asked: Option<Duration>,
+    ) -> Result<(), phalanx_client::Error> {
+        let lease = match asked {
+            None => call.current_queue(&self.address).await?.info.queue.settings.lease,
+            asked => asked,
+        };
+        // A repeated receive can find a lease that its client has extended.
+        let unextended = received.iter().filter(|message| message.lease_left <= LEASE_UNTIL_RESPONSE_MIN);
+        let items: Vec<_> = unextended.map(|message| SettleItem::extend(message.token, lease)).collect();
+        self.address.client.settle_as(&self.address.name, self.consumer, &items).await.map(drop)
     }
 
     /// What is to be done if the response cannot be sent.

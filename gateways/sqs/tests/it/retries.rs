@@ -1,38 +1,43 @@
-//! Retries of an SDK's call that reach a gateway in another stage of an upgrade than their first attempt.
+//! Retries of a call: those of an SDK in every stage of an upgrade, and the gateway's own.
 
 use std::rc::Rc;
+use std::time::Duration;
 
-use phalanx_gateway::Features;
-use phalanx_gateway_testkit::MemoryBroker;
+use http::Request;
+use http_body_util::BodyExt as _;
+use phalanx_client::{Message, QueueSettings};
+use phalanx_gateway::{Features, OpenDirectory};
+use phalanx_gateway_testkit::{MemoryBroker, MemoryCluster};
 use phalanx_levels::{Feature, LEVEL};
 use serde_json::{Value, json};
+use tokio::time::sleep;
 
-use super::support::{Fixture, bodies};
+use super::support::{Fixture, bodies, start_gateway};
 
 const OLDER_LEVEL: u32 = Feature::WholeRequestIds.level() - 1;
 
 /// How far the upgrade has come, as one gateway sees it.
 #[derive(Clone, Copy, Debug)]
-enum Stage {
+enum Upgrade {
     BesideOlderNodes,
     AllNodesUpgraded,
     LevelJustRaised,
 }
 
-const STAGES: [Stage; 3] = [Stage::BesideOlderNodes, Stage::AllNodesUpgraded, Stage::LevelJustRaised];
+const STAGES: [Upgrade; 3] = [Upgrade::BesideOlderNodes, Upgrade::AllNodesUpgraded, Upgrade::LevelJustRaised];
 
 /// A gateway for each of the two stages, and the URL of an empty queue.
-async fn gateways(stages: [Stage; 2]) -> (Fixture, Fixture, String) {
+async fn gateways(stages: [Upgrade; 2]) -> (Fixture, Fixture, String) {
     let broker = Rc::new(MemoryBroker::start_at_level(OLDER_LEVEL).await.unwrap());
     let gateway = async |stage| {
-        let supported = if matches!(stage, Stage::BesideOlderNodes) { OLDER_LEVEL } else { LEVEL };
+        let supported = if matches!(stage, Upgrade::BesideOlderNodes) { OLDER_LEVEL } else { LEVEL };
         let features = Features::of_node(OLDER_LEVEL, move || supported);
-        if matches!(stage, Stage::LevelJustRaised) {
+        if matches!(stage, Upgrade::LevelJustRaised) {
             features.raise(LEVEL);
         }
         Fixture::with_features(Rc::clone(&broker), features).await
     };
-    let url = gateway(Stage::BesideOlderNodes).await.queue("orders", json!({})).await;
+    let url = gateway(Upgrade::BesideOlderNodes).await.queue("orders", json!({})).await;
     (gateway(stages[0]).await, gateway(stages[1]).await, url)
 }
 
@@ -53,19 +58,20 @@ async fn consume(gateway: &Fixture, url: &str) -> Vec<Value> {
     received
 }
 
-fn all_pairs() -> impl Iterator<Item = [Stage; 2]> {
+fn all_pairs() -> impl Iterator<Item = [Upgrade; 2]> {
     STAGES.into_iter().flat_map(|first| STAGES.map(|second| [first, second]))
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_retry_is_stored_once_in_every_stage_even_after_its_message_was_consumed() {
+async fn a_retry_is_stored_once_unless_its_message_was_sent_beside_older_nodes_and_is_consumed() {
     for stages in all_pairs() {
         let (first, second, url) = gateways(stages).await;
         let id = send(&first, &url, "a").await;
         assert_eq!(send(&second, &url, "a").await, id, "{stages:?}");
         assert_eq!(bodies(&consume(&first, &url).await), ["a"], "{stages:?}");
-        assert_eq!(send(&second, &url, "a").await, id, "{stages:?}");
-        assert!(consume(&first, &url).await.is_empty(), "{stages:?}");
+        let is_recognised = !matches!(stages[0], Upgrade::BesideOlderNodes);
+        assert_eq!(send(&second, &url, "a").await == id, is_recognised, "{stages:?}");
+        assert_eq!(consume(&first, &url).await.is_empty(), is_recognised, "{stages:?}");
     }
 }
 
@@ -81,12 +87,14 @@ async fn a_retry_with_other_content_is_stored_in_every_stage() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn once_all_nodes_are_upgraded_other_content_is_stored_even_after_the_first_was_consumed() {
-    let (first, second, url) = gateways([Stage::AllNodesUpgraded; 2]).await;
-    send(&first, &url, "a").await;
-    assert_eq!(bodies(&consume(&first, &url).await), ["a"]);
-    send(&second, &url, "b").await;
-    assert_eq!(bodies(&consume(&first, &url).await), ["b"]);
+async fn other_content_is_stored_in_every_stage_even_after_the_first_was_consumed() {
+    for stages in all_pairs() {
+        let (first, second, url) = gateways(stages).await;
+        send(&first, &url, "a").await;
+        assert_eq!(bodies(&consume(&first, &url).await), ["a"], "{stages:?}");
+        send(&second, &url, "b").await;
+        assert_eq!(bodies(&consume(&first, &url).await), ["b"], "{stages:?}");
+    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -107,4 +115,31 @@ async fn a_retried_receive_finds_its_messages_in_every_stage_but_not_more_than_i
         assert_eq!(bodies(&receive(&second, 2).await), ["a", "b"], "{stages:?}");
         assert_eq!(bodies(&receive(&second, 1).await), ["c"], "{stages:?}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_receive_that_outlasts_its_visibility_timeout_inside_the_cluster_counts_once() {
+    let cluster = MemoryCluster::start().await;
+    let native = cluster.client(1);
+    native.admin().create_queue("orders", QueueSettings::default()).await.unwrap();
+    native.send("orders", [Message::new("a")]).await.unwrap();
+    let (gateway, _handle) = start_gateway(&native, OpenDirectory);
+    let receive_count = async || {
+        let url = "http://localhost/000000000000/orders";
+        let input = json!({ "QueueUrl": url, "VisibilityTimeout": 0, "AttributeNames": ["All"] });
+        let request = Request::post("/").header("x-amz-target", "AmazonSQS.ReceiveMessage");
+        let response = gateway.answer(request.body(input.to_string().into()).unwrap()).await;
+        let body = response.into_body().collect().await.unwrap().to_bytes();
+        sleep(Duration::from_millis(10)).await;
+        serde_json::from_slice::<Value>(&body).unwrap()["Messages"][0]["Attributes"]["ApproximateReceiveCount"]
+            .clone()
+    };
+    assert_eq!(receive_count().await, "1");
+    cluster.lose_responses(true);
+    let recover = async {
+        sleep(Duration::from_millis(300)).await;
+        cluster.lose_responses(false);
+    };
+    assert_eq!(tokio::join!(receive_count(), recover).0, "2");
+    assert_eq!(receive_count().await, "3");
 }
