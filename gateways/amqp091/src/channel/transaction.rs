@@ -7,12 +7,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::FutureExt as _;
 use futures::future::{join_all, try_join_all};
 use phalanx_client::headers::deduplication::ROLL_BACK;
 use phalanx_client::limits::BATCH_MESSAGES_MAX;
 use phalanx_client::{AccessAction, Client, Error, Id, Message, Queue, SettleItem, SettleOutcome};
+use tokio::time::timeout;
 
 use super::nack::{credit_of, park_if_needed};
 use super::publish::RoutedMessage;
@@ -29,6 +31,8 @@ use crate::topology::{DELAY_QUEUE, Session};
 const ATOMIC_QUEUES_MAX: usize = 16;
 /// Most bytes that an atomic commit sends.
 const ATOMIC_BYTES_MAX: usize = 1024 * 1024;
+/// How long a failed commit tries to learn whether a queue was deleted. The cluster may be unreachable.
+const DELETION_CHECK_MAX: Duration = Duration::from_secs(4);
 
 /// A delivery tag, its delivery, and what a commit does with it.
 type PendingSettle = (u64, Unacked, Disposition);
@@ -129,7 +133,7 @@ impl Channel {
         if let Some(queues) = self.open_transaction()?.atomic_queues()
             && self.share_a_shard(&queues).await?
         {
-            self.commit_atomically().await?;
+            self.commit_atomically(&queues).await?;
         }
         for routed in std::mem::take(&mut self.open_transaction()?.publishes) {
             self.send_to_queues(routed);
@@ -140,8 +144,13 @@ impl Channel {
                 match result {
                     Ok(()) => {}
                     Err(error) if error.is_queue_missing() => {}
-                    // Clients recover a connection, and not a channel.
-                    Err(error) if phalanx_gateway::is_transient(&error) => return Err(error.into()),
+                    Err(error) if phalanx_gateway::is_transient(&error) => {
+                        // After a lost response, a missing queue is reported as an unknown outcome too.
+                        if timeout(DELETION_CHECK_MAX, self.is_deleted(&source)).await != Ok(true) {
+                            // Clients recover a connection, and not a channel.
+                            return Err(error.into());
+                        }
+                    }
                     Err(error) => {
                         if !self.is_deleted(&source).await {
                             return Err(precondition_failed(format!("partial tx completion: {error}")));
@@ -289,8 +298,9 @@ impl Channel {
         results
     }
 
-    /// Commits sends, acks and rejects. Requeues, returns and direct replies stay in the transaction.
-    async fn commit_atomically(&mut self) -> Result<(), ReplyError> {
+    /// Commits sends, acks and rejects. Requeues, returns and direct replies stay in the transaction. So does
+    /// everything else if `queues` have ceased to share a shard.
+    async fn commit_atomically(&mut self, queues: &[Arc<str>]) -> Result<(), ReplyError> {
         let session = self.connection.session.clone();
         let open = self.open_transaction()?;
         let mut atomic = open.begin_atomic(&session)?;
@@ -306,31 +316,36 @@ impl Channel {
         let sends: Vec<_> = open.publishes.extract_if(.., |routed| !routed.targets.is_empty()).collect();
         let settles: Vec<_> =
             open.settles.extract_if(.., |(_, _, how)| *how != Disposition::Requeue).collect();
+        for (_, unacked, disposition) in &settles {
+            let (holder, token) = match &unacked.origin {
+                // A failed transaction that owned the delivery would return it without `redelivered`.
+                Origin::Get(tag, _) => self.receivers.lease_of(*tag).ok_or_else(|| unknown_tag(*tag))?,
+                Origin::Consumer(credit) => (credit.holder, credit.token),
+            };
+            atomic = atomic.settle_as(&unacked.queue, holder, disposition.item(token));
+        }
+        let committed = atomic.commit().await;
+        let goes_one_by_one = match &committed {
+            // RabbitMQ stores the other publishes and dead-letters the duplicate. No returned delivery would
+            // bring them again.
+            Err(Error::Invalid { message }) if message.contains(ROLL_BACK) => settles.is_empty(),
+            // One of the queues may have moved since they were looked up.
+            Err(Error::Invalid { .. }) => matches!(self.share_a_shard(queues).await, Ok(false)),
+            _ => false,
+        };
+        if goes_one_by_one {
+            let open = self.open_transaction()?;
+            open.publishes.extend(sends);
+            open.settles.splice(..0, settles);
+            return Ok(());
+        }
         let mut credits = Vec::new();
         let mut of_gets = Vec::new();
         for (_, unacked, disposition) in settles {
             match unacked.origin {
-                Origin::Get(tag, delivery) => {
-                    // A failed transaction that owned the delivery would return it without `redelivered`.
-                    let lease = self.receivers.lease_of(tag);
-                    let (holder, token) = lease.ok_or_else(|| unknown_tag(tag))?;
-                    atomic = atomic.settle_as(&unacked.queue, holder, disposition.item(token));
-                    of_gets.push((tag, delivery, disposition));
-                }
-                Origin::Consumer(credit) => {
-                    atomic = atomic.settle_as(&unacked.queue, credit.holder, disposition.item(credit.token));
-                    credits.push(credit);
-                }
+                Origin::Get(tag, delivery) => of_gets.push((tag, delivery, disposition)),
+                Origin::Consumer(credit) => credits.push(credit),
             }
-        }
-        let committed = atomic.commit().await;
-        // RabbitMQ stores the other publishes and dead-letters the duplicate. No returned delivery would
-        // bring them again, so they go one by one.
-        let has_duplicate =
-            matches!(&committed, Err(Error::Invalid { message }) if message.contains(ROLL_BACK));
-        if has_duplicate && credits.is_empty() && of_gets.is_empty() {
-            self.open_transaction()?.publishes.extend(sends);
-            return Ok(());
         }
         // A failure closes the channel, which returns the later deliveries. These must not come behind them.
         for credit in credits {

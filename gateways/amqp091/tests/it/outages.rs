@@ -5,7 +5,7 @@ use std::time::Duration;
 use phalanx_client::QueueSettings;
 use phalanx_gateway::OpenDirectory;
 use phalanx_gateway_amqp091::Settings;
-use phalanx_gateway_amqp091::codec::method::{ChannelClose, QueueDeclare};
+use phalanx_gateway_amqp091::codec::method::{ChannelClose, QueueDeclare, TxCommit, TxSelect};
 use phalanx_gateway_testkit::MemoryCluster;
 use tokio::time::sleep;
 
@@ -154,4 +154,23 @@ async fn a_new_consumer_does_not_wait_for_what_a_silent_node_holds() {
     sleep(Duration::from_secs(5)).await;
     moved.consume("q").await;
     assert_eq!(moved.deliveries(1).await, ["b"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_commit_succeeds_if_a_response_is_lost_and_the_queue_of_its_ack_was_deleted() {
+    let cluster = MemoryCluster::start().await;
+    let native = cluster.client(1);
+    native.admin().create_queue("q", QueueSettings::default()).await.unwrap();
+    native.send("q", ["a"]).await.unwrap();
+    let gateway = TestGateway::at(&cluster, 1);
+    let mut client = gateway.connect().await;
+    client.call(TxSelect {}).await;
+    client.get("q", false).await.unwrap();
+    client.ack(1, false).await;
+    native.admin().delete_queue("q").await.unwrap();
+    cluster.lose_responses(true);
+    client.send(TxCommit {}).await;
+    sleep(Duration::from_millis(100)).await;
+    cluster.lose_responses(false);
+    expect_method!(TxCommitOk, client.method().await);
 }
