@@ -279,9 +279,12 @@ class PubSub(protocols.PubSub):
 class ServiceBus(protocols.ServiceBus):
     """Its links are opened again for each step, as the SDK does after a lost connection."""
 
+    sessions = "servicebus-sessions"
+
     def before(self):
         with ServiceBusAdministrationClient.from_connection_string(self.connection_string, **self.options) as admin:
             admin.create_queue(self.name, lock_duration=timedelta(seconds=LEASE_S))
+            admin.create_queue(self.sessions, lock_duration=timedelta(seconds=LEASE_S), requires_session=True)
             admin.create_topic("servicebus-topic")
             admin.create_subscription("servicebus-topic", "all")
 
@@ -301,7 +304,17 @@ class ServiceBus(protocols.ServiceBus):
         self.receiver = None
         return receive_body(self, body)
 
+    def lock_session(self, body):
+        """Sends a message to the one session, and returns a receiver that has locked both, with the message."""
+        with self.client.get_queue_sender(self.sessions) as sender:
+            sender.send_messages(ServiceBusMessage(body, session_id="one"))
+        receiver = self.client.get_queue_receiver(self.sessions, session_id="one")
+        (message,) = receiver.receive_messages(max_wait_time=TIMEOUT_S)
+        assert str(message) == body
+        return receiver, message
+
     def in_lost_history(self):
+        self.session_receiver, self.of_session = self.lock_session("lost")
         self.scheduled = self.schedule("lost")
         self.deferred = self.lock("deferred")
         self.receiver.defer_message(self.deferred)

@@ -3,12 +3,19 @@
 Each way of going back happens once, to the clients of all protocols. docs/operating/going-back.md has the table.
 """
 
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 
 import disasters
 import pika.exceptions
 import pytest
-from azure.servicebus.exceptions import MessageLockLostError, MessageNotFoundError
+from azure.servicebus.exceptions import (
+    MessageLockLostError,
+    MessageNotFoundError,
+    ServiceBusError,
+    SessionCannotBeLockedError,
+    SessionLockLostError,
+)
 from confluent_kafka import KafkaException
 from google.api_core.exceptions import InvalidArgument
 from holders import (
@@ -217,6 +224,21 @@ def test_lost_sequence_numbers_and_lock_tokens_of_service_bus_reach_no_new_messa
     bus.receiver.complete_message(locked)
     left = bus.receiver.peek_messages(10, sequence_number=1)
     assert [str(message) for message in left] == ["new", "new deferred"]
+
+
+def test_a_lost_session_lock_keeps_nobody_out_and_changes_nothing(holders):
+    bus = holders[ServiceBus]
+    receiver, _ = bus.lock_session("new")
+    receiver.session.set_state("new")
+    former = bus.session_receiver
+    # OpenSSL keeps the error of a broken connection for its thread, and reports it for the next read of any other.
+    with ThreadPoolExecutor(1) as thread:
+        assert isinstance(thread.submit(former.complete_message, bus.of_session).exception(), ServiceBusError)
+        for _ in range(2):
+            error = thread.submit(former.session.set_state, "lost").exception()
+    assert isinstance(error, (SessionCannotBeLockedError, SessionLockLostError)), error
+    assert receiver.session.get_state() == b"new"
+    assert [str(message) for message in receiver.peek_messages(10, sequence_number=1)] == ["new"]
 
 
 def test_the_id_of_a_lost_message_of_ibm_mq_gets_no_new_one(holders):
