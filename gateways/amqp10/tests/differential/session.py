@@ -24,7 +24,7 @@ CRASH_PATIENCE_MS = 30_000
 
 
 class Session:
-    """`counts` carries the number of messages that each step got from Artemis to the run on Phalanx."""
+    """`counts` carries from Artemis to the run on Phalanx how many messages each step got, and which were repeated."""
 
     def __init__(self, driver, address, prefix, counts):
         self._call = driver.call
@@ -126,8 +126,11 @@ class Session:
         if not self._has_crashed:
             self._seen.update((source, each["number"]) for each in deliveries)
             return deliveries
-        # A lost connection may count as a delivery of all that it has prefetched, and must for what was received.
-        return [each | {"count": (source, each["number"]) in self._seen and each["count"] > 1} for each in deliveries]
+        # A lost connection may count as a delivery of all that it has prefetched. It must for what was received,
+        # if closing the connection does so on Artemis.
+        repeated = {each["number"] for each in deliveries if each["count"] > 1}
+        counted = self._counted_on_artemis({number for number in repeated if (source, number) in self._seen})
+        return [each | {"count": each["number"] in counted} for each in deliveries]
 
     def listen(self, consumer, failing=()):
         """A listener takes all that there is, and throws once for each of the failing numbers."""
@@ -240,6 +243,10 @@ class ArtemisSession(Session):
         """IBM's properties have no effect, and Artemis does not know them."""
         return super()._name(name.partition("?")[0])
 
+    def _counted_on_artemis(self, numbers):
+        self._counts.append(numbers)
+        return numbers
+
     def _shared_name(self, client):
         """The name of the client's shared subscription, which is new if that has no consumer.
 
@@ -302,6 +309,9 @@ class PhalanxSession(Session):
 
     def _name(self, name):
         return f"topic://{super()._name(name)}" if is_topic(name) and "?" in name else super()._name(name)
+
+    def _counted_on_artemis(self, numbers):
+        return numbers & self._counts.popleft()
 
     def _receive(self, consumer, count, handled_count):
         patience_ms = CRASH_PATIENCE_MS if self._has_crashed else self._patience_ms

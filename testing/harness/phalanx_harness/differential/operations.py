@@ -156,7 +156,8 @@ class Operations:
         """A command may fail only because its queue or topic is gone, or as the manual says."""
         if ran.returncode != 0:
             self._list(namespace)
-            exists = any(other["uid"] == row["uid"] for other in self._listing.rows)
+            # A deleted topic keeps its uid under another name, for as long as it has subscriptions.
+            exists = any((other["uid"], other["name"]) == (row["uid"], row["name"]) for other in self._listing.rows)
             assert not exists or re.search(DOCUMENTED_FAILURES, ran.stderr), ran.stderr
             raise Missed
 
