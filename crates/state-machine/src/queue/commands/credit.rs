@@ -22,11 +22,6 @@ impl Queue {
         };
         credit.limit = set.credit;
         let is_asking = credit.is_left() && !set.drain;
-        // A busy consumer renews its credit when it settles, and that of a partitioned queue after a probe.
-        let returns_idle = !credit.is_left()
-            && self.consumers.get(number).is_some_and(|stream| stream.in_flight == 0)
-            && self.settings().parts == 0
-            && self.consumers.wait_of(number).is_some_and(|wait| !wait.is_back);
         // A completed drain tells the client that nothing is ready. So it cannot wait until the leader has
         // offered new messages to the streams with selectors first.
         let cannot_wait = set.drain && self.consumers.get(number).is_some_and(|stream| stream.has_room(0));
@@ -45,10 +40,6 @@ impl Queue {
             self.refresh_consumers();
         }
         self.catch_up(context, number, is_asking);
-        if returns_idle {
-            // Nothing is owed to its client, so it must not keep overdue messages for the others.
-            self.end_waits(context, &[number]);
-        }
         Reply::Done
     }
 }

@@ -72,7 +72,7 @@ impl Queue {
         self.consumers.waits().any(|(_, awaited)| awaited != number)
     }
 
-    /// Whether another consumer has just been given an overdue message while the queue waits for this one.
+    /// Whether a recent lease of another consumer has an overdue message, while the queue waits for this one.
     pub(in crate::queue) fn has_lost_overdue_to_other(&self, number: u64, now_ms: TimestampMs) -> bool {
         let leases = self.messages.leases();
         let recent = leases.next_token().saturating_sub(RECENT_LEASES_MAX)..leases.next_token();

@@ -192,21 +192,6 @@ fn a_drain_that_returns_second_keeps_the_first_consumer_from_expiring_its_messag
 }
 
 #[test]
-fn a_consumer_that_returns_without_credit_keeps_no_overdue_message() {
-    let mut queue = Scenario::new().ttl_ms(1);
-    let credit = Credit { messages: 0, bytes: u64::MAX };
-    let pulling = |incarnation| Attach { credit: Some(credit), ..stream(id("ann"), incarnation) };
-    queue.at(0).attach_as(pulling(1));
-    queue.at(10).term(2);
-    queue.at(20).send(&["a"]);
-    queue.at(30).attach_as(pulling(2));
-    let set = SetCredit { uid: UID, consumer: id("ann"), incarnation: 2, credit, drain: false };
-    queue.at(31).apply(CommandKind::SetCredit(set));
-    queue.at(32).attach("bob", 1, 8).expect_empty();
-    assert_eq!(queue.info().expired_total, 1);
-}
-
-#[test]
 fn a_small_window_gets_what_has_waited_for_as_long_as_it_keeps_settling() {
     let mut queue = interrupted(QueueSettings { ttl_ms: 1, ..QueueSettings::default() });
     queue.at(20).send(&["c"]);
