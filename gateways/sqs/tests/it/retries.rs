@@ -131,8 +131,8 @@ async fn a_receive_that_outlasts_its_visibility_timeout_inside_the_cluster_count
         let response = gateway.answer(request.body(input.to_string().into()).unwrap()).await;
         let body = response.into_body().collect().await.unwrap().to_bytes();
         sleep(Duration::from_millis(10)).await;
-        serde_json::from_slice::<Value>(&body).unwrap()["Messages"][0]["Attributes"]["ApproximateReceiveCount"]
-            .clone()
+        let body: Value = serde_json::from_slice(&body).unwrap();
+        body["Messages"][0]["Attributes"]["ApproximateReceiveCount"].clone()
     };
     assert_eq!(receive_count().await, "1");
     cluster.lose_responses(true);
