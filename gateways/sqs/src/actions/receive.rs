@@ -67,7 +67,7 @@ pub(super) async fn receive(call: &Call, mut input: Input) -> Result<Answer, Api
     let messages = input.integer("MaxNumberOfMessages", 1..=10)?.unwrap_or(1);
     let wait = input.integer("WaitTimeSeconds", 0..=20)?;
     let wait = wait.map_or_else(|| queue.receive_wait(), |seconds| Duration::from_secs(seconds as u64));
-    let lease = input.integer("VisibilityTimeout", 0..=43_200)?;
+    let lease = input.integer("VisibilityTimeout", 0..=43_200)?.map(lease_of_timeout);
     let wanted = Wanted::read(call, &mut input).await?;
     let attempt_id = input.text("ReceiveRequestAttemptId")?.filter(|_| queue.is_fifo());
     // Unknown members would stay in memory during the wait.
@@ -89,7 +89,6 @@ pub(super) async fn receive(call: &Call, mut input: Input) -> Result<Answer, Api
     let settings = &queue.info.queue.settings;
     options.returns_last = !queue.is_fifo() && settings.dead_letter.is_none() && settings.backoff.is_none();
     options.remember_for = attempt_id.is_some().then_some(ATTEMPT_ID_WINDOW);
-    let lease = lease.map(|seconds| Duration::from_secs(seconds as u64).max(LEASE_MIN));
     let is_short = lease.or(settings.lease).is_some_and(|lease| lease < LEASE_UNTIL_RESPONSE_MIN);
     options.lease = if is_short { Some(LEASE_UNTIL_RESPONSE_MIN) } else { lease };
     let mut receive = PendingReceive {
@@ -136,6 +135,10 @@ pub(super) async fn receive(call: &Call, mut input: Input) -> Result<Answer, Api
         shown.push(show(call, &queue, uid, id, &receive, message, &wanted).await?);
     }
     Ok(Answer { value: json!({ "Messages": shown }), if_unsent: Some(receive.into_undo()) })
+}
+
+fn lease_of_timeout(seconds: i64) -> Duration {
+    Duration::from_secs(seconds as u64).max(LEASE_MIN)
 }
 
 /// Checks the in-flight limit, at which SQS rejects the short polls of a standard queue, and only those. Most

@@ -278,14 +278,7 @@ impl Queue {
                 self.ack_run(run, item.end_reason().or(EndReason::Acked));
                 SettleResult::Acked
             }
-            // The client of another consumer may have asked in time, and then somebody must get the message.
-            SettleAction::Reject if item.expired && self.waits_for_other_than(run.first.consumer) => {
-                SettleResult::Extended(run.first.deadline_ms)
-            }
-            SettleAction::Reject if item.expired => {
-                self.end_and_expire(token, context.now_ms, context.level);
-                SettleResult::Rejected
-            }
+            SettleAction::Reject if item.expired => self.expire_lease(context, token, &run.first),
             SettleAction::Reject => {
                 self.end_and_reject(token, context.now_ms, context.level);
                 if let Some(details) = &item.reject_details
@@ -331,6 +324,15 @@ impl Queue {
             }
             SettleAction::Unspecified => SettleResult::LeaseOver,
         }
+    }
+
+    fn expire_lease(&mut self, context: &ApplyContext<'_>, token: Token, lease: &Lease) -> SettleResult {
+        // The client of another consumer may have asked in time, and then somebody must get the message.
+        if self.waits_for_other_than(lease.consumer) {
+            return SettleResult::Extended(lease.deadline_ms);
+        }
+        self.end_and_expire(token, context.now_ms, context.level);
+        SettleResult::Rejected
     }
 
     /// Returns a message without counting its delivery as an attempt.
