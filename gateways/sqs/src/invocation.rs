@@ -97,7 +97,7 @@ impl Call {
                 let is_own = !receipt.is_repeated
                     || (self.may_be_retry()
                         && (id == ids.whole
-                            || Box::pin(self.is_receipt_of(&receipt, address, &messages)).await?));
+                            || Box::pin(self.may_be_receipt_of(&receipt, address, &messages)).await?));
                 if is_own {
                     return Ok(receipt);
                 }
@@ -127,9 +127,9 @@ impl Call {
         look_up.into_iter().chain(sends_bare.then_some((bare, IdUse::Send))).chain([(whole, IdUse::Send)])
     }
 
-    /// Whether a receipt that was found under the bare id is that of these messages. Those that have been
-    /// consumed cannot be compared, and count as different: SQS may store a message twice, but loses none.
-    async fn is_receipt_of(
+    /// Whether a receipt that was found under the bare id can be that of these messages. Those that have been
+    /// consumed cannot be compared, and count as equal, as they do for the gateways that make this id needed.
+    async fn may_be_receipt_of(
         &self,
         receipt: &SendReceipt,
         address: &QueueAddress,
@@ -142,7 +142,7 @@ impl Call {
         let peek = Peek { max_messages: sequences.len() as u32, sequences, ..Peek::default() };
         let page = match self.own_client(address).admin().peek(&address.name, peek).await {
             // Unlike after an outage, a later retry could not compare them either.
-            Err(Error::Invalid { .. }) => return Ok(false),
+            Err(Error::Invalid { .. }) => return Ok(true),
             page => page?,
         };
         let is_same = |stored: &Message, new: &Message| {
@@ -151,7 +151,7 @@ impl Call {
         };
         Ok(receipt.sent.iter().zip(messages).all(|(sent, new)| {
             let stored = page.messages.iter().find(|peeked| peeked.sequence == sent.sequence);
-            stored.is_some_and(|stored| is_same(&stored.message, new))
+            stored.is_none_or(|stored| is_same(&stored.message, new))
         }))
     }
 }

@@ -64,7 +64,8 @@ impl Features {
             let deadline = Instant::now() + FOUNDING_WAIT_MAX;
             while Instant::now() < deadline {
                 if let Some(level) = read_level(client).await? {
-                    return Ok(Self::at(level));
+                    // Only `phalanx dev` runs gateways outside its nodes, and those all have this version.
+                    return Ok(Self::new(level, false, || LEVEL));
                 }
                 sleep(READ_PAUSE).await;
             }

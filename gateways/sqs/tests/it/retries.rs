@@ -18,26 +18,27 @@ const OLDER_LEVEL: u32 = Feature::WholeRequestIds.level() - 1;
 
 /// How far the upgrade has come, as one gateway sees it.
 #[derive(Clone, Copy, Debug)]
-enum Upgrade {
+enum UpgradeStage {
     BesideOlderNodes,
     AllNodesUpgraded,
     LevelJustRaised,
 }
 
-const STAGES: [Upgrade; 3] = [Upgrade::BesideOlderNodes, Upgrade::AllNodesUpgraded, Upgrade::LevelJustRaised];
+const STAGES: [UpgradeStage; 3] =
+    [UpgradeStage::BesideOlderNodes, UpgradeStage::AllNodesUpgraded, UpgradeStage::LevelJustRaised];
 
 /// A gateway for each of the two stages, and the URL of an empty queue.
-async fn gateways(stages: [Upgrade; 2]) -> (Fixture, Fixture, String) {
+async fn gateways(stages: [UpgradeStage; 2]) -> (Fixture, Fixture, String) {
     let broker = Rc::new(MemoryBroker::start_at_level(OLDER_LEVEL).await.unwrap());
     let gateway = async |stage| {
-        let supported = if matches!(stage, Upgrade::BesideOlderNodes) { OLDER_LEVEL } else { LEVEL };
+        let supported = if matches!(stage, UpgradeStage::BesideOlderNodes) { OLDER_LEVEL } else { LEVEL };
         let features = Features::of_node(OLDER_LEVEL, move || supported);
-        if matches!(stage, Upgrade::LevelJustRaised) {
+        if matches!(stage, UpgradeStage::LevelJustRaised) {
             features.raise(LEVEL);
         }
         Fixture::with_features(Rc::clone(&broker), features).await
     };
-    let url = gateway(Upgrade::BesideOlderNodes).await.queue("orders", json!({})).await;
+    let url = gateway(UpgradeStage::BesideOlderNodes).await.queue("orders", json!({})).await;
     (gateway(stages[0]).await, gateway(stages[1]).await, url)
 }
 
@@ -58,20 +59,19 @@ async fn consume(gateway: &Fixture, url: &str) -> Vec<Value> {
     received
 }
 
-fn all_pairs() -> impl Iterator<Item = [Upgrade; 2]> {
+fn all_pairs() -> impl Iterator<Item = [UpgradeStage; 2]> {
     STAGES.into_iter().flat_map(|first| STAGES.map(|second| [first, second]))
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_retry_is_stored_once_unless_its_message_was_sent_beside_older_nodes_and_is_consumed() {
+async fn a_retry_is_stored_once_in_every_stage_even_after_its_message_was_consumed() {
     for stages in all_pairs() {
         let (first, second, url) = gateways(stages).await;
         let id = send(&first, &url, "a").await;
         assert_eq!(send(&second, &url, "a").await, id, "{stages:?}");
         assert_eq!(bodies(&consume(&first, &url).await), ["a"], "{stages:?}");
-        let is_recognised = !matches!(stages[0], Upgrade::BesideOlderNodes);
-        assert_eq!(send(&second, &url, "a").await == id, is_recognised, "{stages:?}");
-        assert_eq!(consume(&first, &url).await.is_empty(), is_recognised, "{stages:?}");
+        assert_eq!(send(&second, &url, "a").await, id, "{stages:?}");
+        assert!(consume(&first, &url).await.is_empty(), "{stages:?}");
     }
 }
 
@@ -87,14 +87,12 @@ async fn a_retry_with_other_content_is_stored_in_every_stage() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn other_content_is_stored_in_every_stage_even_after_the_first_was_consumed() {
-    for stages in all_pairs() {
-        let (first, second, url) = gateways(stages).await;
-        send(&first, &url, "a").await;
-        assert_eq!(bodies(&consume(&first, &url).await), ["a"], "{stages:?}");
-        send(&second, &url, "b").await;
-        assert_eq!(bodies(&consume(&first, &url).await), ["b"], "{stages:?}");
-    }
+async fn once_all_nodes_are_upgraded_other_content_is_stored_even_after_the_first_was_consumed() {
+    let (first, second, url) = gateways([UpgradeStage::AllNodesUpgraded; 2]).await;
+    send(&first, &url, "a").await;
+    assert_eq!(bodies(&consume(&first, &url).await), ["a"]);
+    send(&second, &url, "b").await;
+    assert_eq!(bodies(&consume(&first, &url).await), ["b"]);
 }
 
 #[tokio::test(start_paused = true)]
