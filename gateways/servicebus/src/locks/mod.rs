@@ -4,7 +4,7 @@ pub(crate) mod settlement;
 mod token;
 
 use std::sync::Arc;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use futures::future::join_all;
 use phalanx_client::{SettleItem, SettleOutcome, unix_ms};
@@ -15,6 +15,8 @@ use crate::entity::{self, Entity, EntityKind};
 use crate::{Condition, Error, Scope};
 pub(crate) use token::{LockOwner, LockToken};
 
+/// The lock of a message that the gateway is about to delete. An entity's may end during an election.
+pub(crate) const DELETION_LOCK: Duration = Duration::from_secs(30);
 /// Concurrent calls for one list of settlements.
 const CALLS_MAX: usize = 32;
 

@@ -3,7 +3,7 @@
 use phalanx_client::{EndReason, MessageState, Peek, ReceiveOptions, SettleItem, SettleOutcome};
 
 use super::{Arguments, Call, Response, respond};
-use crate::locks::LockOwner;
+use crate::locks::{DELETION_LOCK, LockOwner};
 use crate::{Condition, Error, sessions};
 
 /// Most messages of one request, as in Azure.
@@ -44,6 +44,7 @@ async fn take(call: &Call<'_>, owner: LockOwner, sequences: Vec<u64>) -> Result<
     options.sequences = sequences;
     options.include_ready = true;
     options.held_group = call.entity.properties.requires_session;
+    options.lease = (!options.held_group).then_some(DELETION_LOCK);
     let mut count = 0;
     while !options.sequences.is_empty() {
         let taken = call.scope.client.receive_as(&call.entity.name, owner.id(), options.clone()).await?;

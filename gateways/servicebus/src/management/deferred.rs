@@ -7,7 +7,7 @@ use phalanx_client::{ReceiveOptions, ReceivedMessage, SettleItem};
 use phalanx_gateway::Reservation;
 
 use super::{Call, Response, count_messages, respond};
-use crate::locks::{LockOwner, LockToken};
+use crate::locks::{DELETION_LOCK, LockOwner, LockToken};
 use crate::message::DeliveryForm;
 use crate::{Condition, Error};
 
@@ -31,7 +31,7 @@ pub(super) async fn receive(call: &Call<'_>) -> Response {
     // Those to be deleted are locked first, too, because a later one may be missing.
     let mut locked = Locked::new();
     let mut memory = scope.state.memory.empty_reservation();
-    if let Err(error) = lock_all(call, owner, &sequences, &mut locked, &mut memory).await {
+    if let Err(error) = lock_all(call, owner, &sequences, deletes, &mut locked, &mut memory).await {
         let releases: Vec<_> =
             locked.into_values().map(|message| SettleItem::release(message.token)).collect();
         // If this fails, their locks expire.
@@ -63,6 +63,7 @@ async fn lock_all(
     call: &Call<'_>,
     owner: LockOwner,
     sequences: &[u64],
+    deletes: bool,
     locked: &mut Locked,
     memory: &mut Reservation,
 ) -> Result<(), Error> {
@@ -71,6 +72,7 @@ async fn lock_all(
     options.keep_parked = true;
     options.expire_deferred = true;
     options.held_group = call.entity.properties.requires_session;
+    options.lease = (deletes && !options.held_group).then_some(DELETION_LOCK);
     let mut bytes = 0;
     while let Some(sequence) = options.sequences.first() {
         let received = call.scope.client.receive_as(&call.entity.name, owner.id(), options.clone()).await?;

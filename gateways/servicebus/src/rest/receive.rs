@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep};
 
 use super::{Call, Outcome, REMOVAL_HEADER, empty_response, outgoing, settle, source};
 use crate::entity::{Entity, EntityKind};
-use crate::locks::{Action, LockOwner, LockToken};
+use crate::locks::{Action, DELETION_LOCK, LockOwner, LockToken};
 use crate::message::DeliveryForm;
 use crate::{Condition, Error, Scope};
 
@@ -30,7 +30,7 @@ pub(super) async fn serve(scope: &Scope, call: &Call, locks: bool) -> Outcome {
     let owner = LockOwner::random(&scope.client);
     let received = tokio::select! {
         biased;
-        received = Box::pin(lock_next(scope, &entity, owner, deadline)) => received?,
+        received = Box::pin(lock_next(scope, &entity, owner, locks, deadline)) => received?,
         reason = scope.caller.ended() => {
             return Err(Error::unauthorized(format!("Unauthorized access: {reason}.")));
         }
@@ -63,6 +63,7 @@ async fn lock_next(
     scope: &Scope,
     entity: &Arc<Entity>,
     owner: LockOwner,
+    locks: bool,
     deadline: Instant,
 ) -> Result<Option<ReceivedMessage>, Error> {
     if entity.kind == EntityKind::TransferDeadLetterQueue {
@@ -72,6 +73,7 @@ async fn lock_next(
     loop {
         let mut options = ReceiveOptions::default();
         options.wait = deadline.saturating_duration_since(Instant::now()).min(RECEIVE_WAIT_MAX);
+        options.lease = (!locks).then_some(DELETION_LOCK);
         options.group_mode = GroupMode::KeepLeases;
         let received = scope.client.receive_as(&entity.name, owner.id(), options).await?.pop();
         if received.is_some() || Instant::now() >= deadline {
