@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::RwLockReadGuard;
+use phalanx_client::limits::REQUEST_DEADLINE;
 use phalanx_client::{Error, Records};
 use phalanx_gateway::{RecordMirror, SyncTimeout};
 use tokio::sync::watch;
@@ -71,16 +72,26 @@ impl RecordStore {
     /// Stores a record. `false`: somebody else changed it first. Either way the table has the outcome.
     pub(in crate::topology) async fn put(&self, entry: &Entry, if_version: Option<u64>) -> Result<bool> {
         let value = serde_json::to_vec(entry).expect("all keys of an entry are text");
-        let outcome = self.records.put(KIND, &entry.key(), value, if_version).await;
-        self.finish_change(outcome.map(drop)).await
+        let key = entry.key();
+        self.change(|| self.records.put(KIND, &key, value.clone(), if_version)).await
     }
 
     /// Deletes a record. Otherwise as [`Self::put`].
     pub(in crate::topology) async fn delete(&self, key: &str, if_version: Option<u64>) -> Result<bool> {
-        self.finish_change(self.records.delete(KIND, key, if_version).await).await
+        self.change(|| self.records.delete(KIND, key, if_version)).await
     }
 
-    async fn finish_change(&self, outcome: Result<(), Error>) -> Result<bool> {
+    async fn change<T, F>(&self, write: impl Fn() -> F) -> Result<bool>
+    where
+        F: Future<Output = Result<T, Error>>,
+    {
+        let began = Instant::now();
+        let mut outcome = write().await.map(drop);
+        // After a lost response, a version mismatch is reported as an unknown outcome. Unlike an outage, that
+        // ends the call long before its deadline.
+        if outcome.as_ref().is_err_and(Error::is_outcome_unknown) && began.elapsed() < REQUEST_DEADLINE / 2 {
+            outcome = write().await.map(drop);
+        }
         let is_done = match outcome {
             Ok(()) => true,
             Err(Error::VersionMismatch { .. }) => false,
