@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use phalanx_state_machine::command::{Command, CommandKind};
-use phalanx_state_machine::ids::QueueUid;
+use phalanx_state_machine::ids::{Id128, QueueUid};
 use phalanx_state_machine::machine::Machine;
 use tokio::time::{sleep, timeout};
 
@@ -44,6 +44,13 @@ pub async fn let_return(replica: &Replica, uid: QueueUid, time_left: Duration) {
         let settled = replica.wait_until(|machine| is_settled(machine).then_some(()));
         let _ = Box::pin(timeout(CALL_DELAY_MAX.min(time_left / 2), settled)).await;
     }
+}
+
+/// Delays a consumer's rejection of an overdue message until the waits for idle consumers have ended, since
+/// the queue refuses it while it waits for any other. It uses at most half of `time_left`.
+pub async fn outwait_idle(replica: &Replica, uid: QueueUid, consumer: Id128, time_left: Duration) {
+    let ended = replica.wait_until(|machine| (!machine.awaits_idle_others(uid, consumer)).then_some(()));
+    let _ = timeout(CALL_DELAY_MAX.min(time_left / 2), ended).await;
 }
 
 async fn end_futile_waits(state: &NodeState, replica: &Replica) {

@@ -54,6 +54,13 @@ impl Machine {
             && !self.is_closed_or_moved(uid)
     }
 
+    /// Whether an open queue waits for consumers besides this one, all of which may turn out to be idle.
+    #[must_use]
+    pub fn awaits_idle_others(&self, uid: QueueUid, consumer: Id128) -> bool {
+        self.queue(uid).is_some_and(|queue| queue.awaits_idle_others(consumer, self.now_ms))
+            && !self.is_closed_or_moved(uid)
+    }
+
     /// Whether a queue remembers this consumer.
     #[must_use]
     pub fn knows_consumer(&self, uid: QueueUid, consumer: Id128) -> bool {

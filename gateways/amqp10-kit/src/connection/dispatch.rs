@@ -6,7 +6,7 @@ use phalanx_amqp10_wire::{Attach, DeliveryState, Error, Event, LinkId, Role, con
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::inbox::Inbox;
+use super::inbox::{FlowTime, Inbox};
 use super::order::SessionOrder;
 use super::shared::Core;
 use super::{
@@ -82,7 +82,9 @@ impl Connection {
             Event::Flow { link, drain, .. } => {
                 let inbox = core.inboxes.get_mut(&link)?;
                 inbox.is_draining = drain;
-                inbox.flow_at.get_or_insert_with(Instant::now);
+                inbox
+                    .flow_time
+                    .get_or_insert(FlowTime { arrived_at: Instant::now(), settled_at: core.settled_at });
                 inbox.push(LinkEvent::Flow);
             }
             Event::Transfer { delivery, message_format, settled, state, payload } => {

@@ -10,10 +10,18 @@ use tokio_util::sync::CancellationToken;
 use super::order::SessionOrder;
 use super::{FRAME_BYTES_MAX, LinkEvent};
 
+/// When a flow frame arrived.
+#[derive(Clone, Copy)]
+pub(crate) struct FlowTime {
+    pub(crate) arrived_at: Instant,
+    /// The gateway's last settlement on the connection before it.
+    pub(crate) settled_at: Option<Instant>,
+}
+
 pub(super) struct Inbox {
     pub(super) is_draining: bool,
     /// The arrival of the first flow frame that the link has not asked about.
-    pub(super) flow_at: Option<Instant>,
+    pub(super) flow_time: Option<FlowTime>,
     pub(super) is_ended_by_peer: bool,
     pub(super) is_closed_by_peer: bool,
     /// Why the link has ended, unless the peer has ended it.
@@ -36,7 +44,7 @@ impl Inbox {
     pub(super) fn new(memory: Reservation, admission: Reservation, ended: CancellationToken) -> Self {
         Self {
             is_draining: false,
-            flow_at: None,
+            flow_time: None,
             is_ended_by_peer: false,
             is_closed_by_peer: false,
             error: None,

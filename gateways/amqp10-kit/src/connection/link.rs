@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 
 use super::shared::Shared;
-use super::{InputMemory, Turn};
+use super::{FlowTime, InputMemory, Turn};
 use crate::Condition;
 
 /// A link that the peer has attached. Dropping it refuses or detaches it, or responds to the peer's detach.
@@ -127,8 +127,8 @@ impl LinkHandle {
     }
 
     /// The arrival of the first flow frame since the last call. The link's task may have been busy then.
-    pub(crate) fn take_flow_time(&self) -> Option<Instant> {
-        self.shared.core.lock().inboxes.get_mut(&self.id)?.flow_at.take()
+    pub(crate) fn take_flow_time(&self) -> Option<FlowTime> {
+        self.shared.core.lock().inboxes.get_mut(&self.id)?.flow_time.take()
     }
 
     pub fn add_credit(&self, count: u32) {
@@ -185,8 +185,10 @@ impl LinkHandle {
     /// The iterator runs under the connection's lock, so it must not use a link.
     pub fn settle_all(&self, outcomes: impl IntoIterator<Item = (Delivery, DeliveryState)>) {
         self.shared.change(|core| {
+            let now = Instant::now();
             for (delivery, state) in outcomes {
                 core.engine.settle(delivery, state);
+                core.settled_at = Some(now);
             }
         });
     }

@@ -29,6 +29,7 @@ use tokio::time::{Instant, Sleep, sleep, timeout};
 
 use crate::Condition;
 use dispatch::Progress;
+pub(crate) use inbox::FlowTime;
 pub use link::{Disposition, Incoming, Link, LinkEvent, LinkHandle};
 pub use memory::Budgets;
 use memory::{InputBudget, InputMemory};

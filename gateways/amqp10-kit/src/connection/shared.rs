@@ -8,6 +8,7 @@ use parking_lot::Mutex;
 use phalanx_amqp10_wire::{Connection as Engine, Error, LinkId, SendError};
 use phalanx_gateway::{MemoryPool, Reservation};
 use tokio::sync::Notify;
+use tokio::time::Instant;
 
 use super::LinkEvent;
 use super::inbox::Inbox;
@@ -34,6 +35,8 @@ pub(super) struct Core {
     pub(super) is_closing: bool,
     /// Why a link has asked for the end of the connection.
     pub(super) end_error: Option<Error>,
+    /// When the gateway last settled a delivery, for which the peer may have been waiting.
+    pub(super) settled_at: Option<Instant>,
     /// All output that the socket has not taken.
     pub(super) backlog: Reservation,
     /// The part of the engine's output that is messages.
@@ -47,6 +50,7 @@ impl Shared {
             inboxes: BTreeMap::new(),
             is_closing: false,
             end_error: None,
+            settled_at: None,
             backlog: output.empty_reservation(),
             transfer_bytes: 0,
         };

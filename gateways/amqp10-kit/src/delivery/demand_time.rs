@@ -8,18 +8,21 @@ use std::time::Duration;
 use phalanx_client::ReceivedMessage;
 use tokio::time::Instant;
 
-/// A client that renews its used-up credit within this time has not stopped asking.
+use crate::connection::FlowTime;
+
+/// A client has not stopped asking if it grants credit within this time after its credit was used up, or
+/// after a settlement. It may have been blocked on that, as in a commit during an election.
 const RENEWAL_GAP_MAX: Duration = Duration::from_millis(250);
 
 #[derive(Default)]
 pub(super) struct DemandTime {
-    /// `None` until the first credit.
+    /// `None` until the client grants credit after a pause.
     asked_at: Option<Instant>,
-    credit: Credit,
+    credit: CreditState,
 }
 
 #[derive(Clone, Copy, Default)]
-enum Credit {
+enum CreditState {
     /// The client has granted none, or has given it up.
     #[default]
     Withdrawn,
@@ -28,25 +31,24 @@ enum Credit {
 }
 
 impl DemandTime {
-    /// `flow_at` is the arrival of the first flow frame since the last call.
-    pub(super) fn note_credit(&mut self, credit: u32, flow_at: Option<Instant>) {
-        let granted_at = || flow_at.unwrap_or_else(Instant::now);
-        match self.credit {
-            Credit::Left if credit == 0 => self.credit = Credit::Withdrawn,
-            _ if credit == 0 => {}
-            Credit::Left => {}
-            Credit::UsedUp(at) if granted_at().duration_since(at) <= RENEWAL_GAP_MAX => {
-                self.credit = Credit::Left;
-            }
-            Credit::UsedUp(_) | Credit::Withdrawn => {
-                self.asked_at = Some(granted_at());
-                self.credit = Credit::Left;
-            }
+    /// `flow_time` is that of the first flow frame since the last call.
+    pub(super) fn note_credit(&mut self, credit: u32, flow_time: Option<FlowTime>) {
+        let used_up_at = match (self.credit, credit) {
+            (CreditState::Left, 0) => return self.credit = CreditState::Withdrawn,
+            (CreditState::Left, _) | (_, 0) => return,
+            (CreditState::UsedUp(at), _) => Some(at),
+            (CreditState::Withdrawn, _) => None,
+        };
+        self.credit = CreditState::Left;
+        let granted_at = flow_time.map_or_else(Instant::now, |flow| flow.arrived_at);
+        let busy_until = used_up_at.max(flow_time.and_then(|flow| flow.settled_at));
+        if busy_until.is_none_or(|until| granted_at.duration_since(until) > RENEWAL_GAP_MAX) {
+            self.asked_at = Some(granted_at);
         }
     }
 
     pub(super) fn note_used_up(&mut self) {
-        self.credit = Credit::UsedUp(Instant::now());
+        self.credit = CreditState::UsedUp(Instant::now());
     }
 
     /// Whether a message had expired before the client began to ask.

@@ -59,9 +59,9 @@ impl<'a> Transfers<'a> {
             feed.set_credit(0, false, may_raise);
             self.demand_time.note_credit(0, None);
         }
-        let flow_at = self.link.take_flow_time();
+        let flow_time = self.link.take_flow_time();
         let credit = self.credit();
-        self.demand_time.note_credit(credit, flow_at);
+        self.demand_time.note_credit(credit, flow_time);
         feed.share_with(self.link.link_count());
         feed.set_credit(credit, self.link.is_draining(), may_raise);
     }

@@ -40,7 +40,7 @@ class Session:
         self._delayed = set()
         #: The clients that have sent a message with a short time since their last commit.
         self._timed_clients = set()
-        self._quiet_at_s = 0
+        self._has_timer = False
         self._has_crashed = False
         #: What each consumer reads, and the pairs of that and a number which have been received.
         self._sources = {}
@@ -183,10 +183,13 @@ class Session:
         return sorted(deliveries, key=lambda each: each["number"] if each["number"] in self._delayed else 0)
 
     def _start_timer(self):
-        self._quiet_at_s = time.monotonic() + (TIMES_MS["short"] + CLOCK_MARGIN_MS) / 1000
+        self._has_timer = True
 
     def _await_timers(self):
-        time.sleep(max(0, self._quiet_at_s - time.monotonic()))
+        """Pauses for the whole time, because a client that asks right after a call counts as blocked by it."""
+        if self._has_timer:
+            self._has_timer = False
+            time.sleep((TIMES_MS["short"] + CLOCK_MARGIN_MS) / 1000)
 
     def _use(self, destination):
         if not is_temporary(destination):

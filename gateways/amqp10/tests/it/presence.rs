@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use phalanx_amqp10_wire::DeliveryState::Accepted;
 use phalanx_client::{Message, Peek, QueueSettings};
 use phalanx_gateway::{OpenDirectory, Peer};
 use phalanx_gateway_amqp10::{Amqp10Gateway, Settings};
@@ -41,4 +42,28 @@ async fn a_receiver_gets_such_a_message_only_if_it_had_asked_in_time() {
         let dead = admin.peek("dead", Peek::default()).await.unwrap().messages;
         assert_eq!(dead.len(), 2 - expected.len());
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_receiver_gets_such_a_message_if_the_outage_has_held_up_its_settlement() {
+    let mut cluster = MemoryCluster::start().await;
+    let native = cluster.client(1);
+    native.admin().create_queue("q", QueueSettings::default()).await.unwrap();
+    let gateway = GatewayHandle::start_at::<Amqp10Gateway>(&cluster, 1, Settings::default(), OpenDirectory);
+    let mut client = RawClient::new(gateway.socket(Peer::default())).open("localhost").await;
+    let link = client.attach(receiver("q")).await.unwrap();
+    native.send("q", [Message::new("first"), Message::new("short").ttl(TIME_TO_LIVE)]).await.unwrap();
+    client.flow(link, 1, false).await;
+    let first = client.receive(link).await;
+
+    cluster.lose_majority().await;
+    let recover = async {
+        tokio::time::sleep(TIME_TO_LIVE * 2).await;
+        cluster.heal().await;
+    };
+    let go_on = async {
+        client.settle(&first, Accepted).await;
+        client.drain(link, 1).await
+    };
+    assert_eq!(bodies(&tokio::join!(go_on, recover).0), ["short"]);
 }

@@ -15,7 +15,6 @@ use phalanx_state_machine::command::{
     AckOrder, Command, CommandKind, LateAck, Settle, SettleAction, SettleItem, TokenRange,
 };
 use phalanx_state_machine::ids::{Id128, QueueUid};
-use phalanx_state_machine::limits::LATE_SENDS_MS;
 use phalanx_state_machine::reply::{Reply, SettleOutcome, SettleResult};
 use phalanx_state_machine::wall_clock::WallClock;
 use prost::Message as _;
@@ -120,11 +119,8 @@ async fn serve(
     (deadline, allowance): (Instant, &Allowance),
 ) -> Result<v1::SettleResponse, Status> {
     if items.iter().any(|item| item.expired) {
-        // Most absent consumers have asked for nothing, which ends their waits when they return. The delay
-        // must not outlast the wait for one that has asked and is back.
         let time_left = deadline.saturating_duration_since(Instant::now());
-        let time_left = time_left.min(Duration::from_millis(LATE_SENDS_MS));
-        absent_consumers::let_return(&local.replica, local.uid, time_left).await;
+        Box::pin(absent_consumers::outwait_idle(&local.replica, local.uid, consumer, time_left)).await;
     }
     let command = command(local.uid, consumer, items);
     match local.replica.batcher.enqueue(command, deadline)?.await? {

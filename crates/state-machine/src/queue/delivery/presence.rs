@@ -27,7 +27,7 @@ use crate::rows::WaitRow;
 
 /// Maximum number of absent consumers whose windows one send adds up.
 const ROOM_CONSUMERS_MAX: usize = 256;
-/// Maximum number of leases that the drain of an awaited consumer examines.
+/// Maximum number of leases that one command of an awaited consumer examines.
 const RECENT_LEASES_MAX: u64 = 4_096;
 
 impl Queue {
@@ -70,6 +70,20 @@ impl Queue {
 
     pub(in crate::queue) fn waits_for_other_than(&self, number: u64) -> bool {
         self.consumers.waits().any(|(_, awaited)| awaited != number)
+    }
+
+    /// Whether the queue waits for consumers besides this one, and none of them has shown that it asks for
+    /// messages: each is absent, or has no credit and a wait that is about to end.
+    pub(crate) fn awaits_idle_others(&self, id: Id128, now_ms: TimestampMs) -> bool {
+        let own = self.consumers.number_of(id);
+        let mut others = self.consumers.waits().filter(|(_, number)| Some(*number) != own).peekable();
+        others.peek().is_some()
+            && others.all(|(until_ms, number)| {
+                let credit = self.consumers.get(number).and_then(|consumer| consumer.credit.as_ref());
+                let is_ending = until_ms <= now_ms.saturating_add(CATCH_UP_MS);
+                self.consumers.wait_of(number).is_some_and(|wait| !wait.is_back)
+                    || (is_ending && credit.is_some_and(|credit| !credit.is_left()))
+            })
     }
 
     /// Whether a recent lease of another consumer has an overdue message, while the queue waits for this one.
@@ -126,7 +140,7 @@ impl Queue {
         };
         let wanted_ms = if self.consumers.get(number).is_none_or(|consumer| !consumer.is_consuming()) {
             now_ms
-        } else if self.has_spared_messages(now_ms) {
+        } else if self.has_spared_messages(now_ms) || self.has_lost_overdue_to_other(number, now_ms) {
             promised_ms.max(now_ms.saturating_add(CATCH_UP_MS))
         } else {
             promised_ms

@@ -5,7 +5,7 @@ use phalanx_state_machine::ids::Id128;
 use phalanx_state_machine::limits::{CATCH_UP_MS, LATE_SENDS_MS, OVERDUE_KEPT_MS, PRESENCE_WAIT_MS};
 use phalanx_state_machine::reply::Reply;
 
-use super::queue::{Check, Consumer, Queue, Stream};
+use super::queue::{Check, Consumer, Message, Queue, Stream};
 use super::time::Effects;
 
 #[derive(Clone, Copy, Debug)]
@@ -100,7 +100,11 @@ impl Queue {
         let Some(wait) = self.consumer_mut(id).wait else { return Ok(()) };
         self.consumer_mut(id).wait = Some(Wait { is_back: true, ..wait });
         self.assign(now_ms, effects)?;
-        let is_at_stake = self.messages.iter().any(|message| message.has_expired(now_ms))
+        let is_overdue = |message: &Message| {
+            message.lease().is_none_or(|lease| lease.holder != id)
+                && message.expires_ms.is_some_and(|expires_ms| expires_ms <= now_ms)
+        };
+        let is_at_stake = self.messages.iter().any(is_overdue)
             || self.exceeds_ready_max()
             || self.oldest_beyond_size().is_some();
         let mut until_ms = if wait.is_back { wait.until_ms } else { now_ms + LATE_SENDS_MS };

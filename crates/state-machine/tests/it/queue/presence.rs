@@ -192,6 +192,29 @@ fn a_drain_that_returns_second_keeps_the_first_consumer_from_expiring_its_messag
 }
 
 #[test]
+fn a_late_consumer_can_outwait_one_that_returns_idle_but_not_one_that_asks() {
+    for (messages, is_idle) in [(0, true), (1, false)] {
+        let mut queue = Scenario::new().ttl_ms(1);
+        let credit = |messages| Credit { messages, bytes: u64::MAX };
+        let pulling = |incarnation| Attach { credit: Some(credit(0)), ..stream(id("ann"), incarnation) };
+        queue.at(0).attach_as(pulling(1));
+        queue.at(10).term(2);
+        queue.at(20).send(&["a"]);
+        let tokens = queue.at(30).attach("bob", 1, 8).expect(&["a"]);
+        assert!(queue.machine.awaits_idle_others(UID, id("bob")));
+        queue.at(40).attach_as(pulling(2));
+        let credit = credit(messages);
+        let set = SetCredit { uid: UID, consumer: id("ann"), incarnation: 2, credit, drain: false };
+        queue.at(40).apply(CommandKind::SetCredit(set));
+        assert_eq!(queue.machine.awaits_idle_others(UID, id("bob")), is_idle);
+        let action = SettleAction::Reject.into();
+        let expire = SettleItem { action, up_to: tokens[0], expired: true, ..SettleItem::default() };
+        let results = queue.at(40 + CATCH_UP_MS).settle_item("bob", expire);
+        assert_eq!(results == [SettleResult::Rejected], is_idle);
+    }
+}
+
+#[test]
 fn a_small_window_gets_what_has_waited_for_as_long_as_it_keeps_settling() {
     let mut queue = interrupted(QueueSettings { ttl_ms: 1, ..QueueSettings::default() });
     queue.at(20).send(&["c"]);
