@@ -132,18 +132,21 @@ impl FeedEdge {
 fn relayed<'a>(entries: impl Iterator<Item = &'a QueueEntry> + Clone) -> BTreeSet<(QueueUid, QueueUid)> {
     let by_name: BTreeMap<(&str, &str), &QueueEntry> =
         entries.clone().map(|entry| ((entry.namespace.as_str(), entry.name.as_str()), entry)).collect();
+    let mut outboxes: BTreeMap<_, Vec<QueueUid>> = BTreeMap::new();
+    for outbox in entries.clone().filter(|entry| entry.name.starts_with(OUTBOX_PREFIX)) {
+        outboxes.entry((outbox.namespace.as_str(), outbox.group)).or_default().push(outbox.uid);
+    }
     let mut ways = BTreeSet::new();
     for entry in entries {
         let (Some(source), Some(names)) = (&entry.source, entry.annotations.get(FEEDS_ANNOTATION)) else {
             continue;
         };
-        let outbox_name = format!("{OUTBOX_PREFIX}{}", entry.group);
-        let outbox = by_name.get(&(entry.namespace.as_str(), outbox_name.as_str())).map(|outbox| outbox.uid);
+        let outboxes = outboxes.get(&(entry.namespace.as_str(), entry.group)).map_or(&[][..], Vec::as_slice);
         let names = String::from_utf8_lossy(names);
         let targets = names.lines().filter_map(|line| by_name.get(&line.split_once('\t')?).copied());
         for target in targets.flat_map(|target| target.parts().map(|(_, uid)| uid).chain([target.uid])) {
             ways.insert((source.topic, target));
-            ways.extend(outbox.into_iter().flat_map(|outbox| [(source.topic, outbox), (outbox, target)]));
+            ways.extend(outboxes.iter().flat_map(|&outbox| [(source.topic, outbox), (outbox, target)]));
         }
     }
     ways

@@ -1,6 +1,6 @@
 //! Queues and topics move to other shards while clients go on. Clients notice only a pause.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use phalanx_client::{
     Client, Conditions, Error, Message, QueueSettings, SubscriptionSettings, TopicSettings,
@@ -164,5 +164,36 @@ async fn a_queue_that_is_larger_than_a_segment_of_the_log_moves_and_stops_no_nod
     client.admin().move_queue("orders", shard_of(&client, "orders").await % SHARDS + 1).await.unwrap();
     assert_eq!(client.admin().queue_info("orders").await.unwrap().ready, 1_200);
     assert_eq!(cluster.fatal_errors(), [""; 0]);
+    cluster.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_first_transaction_to_another_shard_wastes_no_outboxes_while_its_queue_moves() {
+    const ROUNDS: u32 = 16;
+    let mut cluster = TestCluster::started(3).await;
+    let root = client(&cluster).await;
+    for round in 0..ROUNDS {
+        let client = root.in_namespace(format!("round-{round}"));
+        let admin = client.admin();
+        let mut move_time = Duration::ZERO;
+        for (queue, shard) in [("in", 1), ("out", 3)] {
+            admin.create_queue(queue, QueueSettings::default()).await.unwrap();
+            let began = Instant::now();
+            admin.move_queue(queue, shard).await.unwrap();
+            move_time = move_time.max(began.elapsed());
+        }
+        client.send("in", ["m"]).await.unwrap();
+        let receiver = client.receiver("in");
+        let delivery = receiver.receive(1, SOON).await.unwrap().remove(0);
+        let commit = async {
+            // Each round meets another phase of the move.
+            tokio::time::sleep(move_time * round / ROUNDS).await;
+            client.transaction().ack(delivery).send("out", ["m"]).commit().await.unwrap();
+        };
+        tokio::join!(admin.move_queue("in", 2), commit).0.unwrap();
+        let queues = admin.list_queues().await.unwrap();
+        let outbox_count = queues.iter().filter(|queue| queue.name.starts_with("~outbox.")).count();
+        assert!((1..=2).contains(&outbox_count), "{outbox_count} outboxes in round {round}");
+    }
     cluster.stop_all().await;
 }

@@ -27,7 +27,7 @@ use tonic::{Request, Response, Status};
 
 use super::limits::TOKEN_RANGES_MAX;
 use super::send::sent_to_proto;
-use super::transaction_outbox::{OUTBOX_NAMES, find_or_create_outbox, outbox_name, prepare_for_outbox};
+use super::transaction_outbox::{find_or_create_outbox, outbox_name, prepare_for_outbox};
 use super::transaction_settles::settle_from_proto;
 use super::{
     MessagesApi, QueueCall, arrival, check_large_headers, check_messages, edited_moves, new_messages,
@@ -201,7 +201,7 @@ async fn remaining_routes(
     let namespace = convert::namespace(&request.namespace)?;
     let shard = local.replica.id();
     let mut routes = Vec::new();
-    for number in 1..=OUTBOX_NAMES {
+    for number in 1.. {
         let Some(outbox) = find_if_present(state, namespace, &outbox_name(shard, number)).await? else {
             break;
         };

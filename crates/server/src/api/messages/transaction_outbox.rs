@@ -13,6 +13,7 @@ use phalanx_state_machine::command::{
 };
 use phalanx_state_machine::ids::{QueueUid, RaftGroupId};
 use phalanx_state_machine::limits::{BODY_BYTES_MAX, OUTBOX_PREFIX};
+use phalanx_state_machine::reply::Rejection;
 use tokio::time::Instant;
 use tonic::Status;
 
@@ -24,8 +25,6 @@ use crate::routing::remote_command::run_on_leader;
 use crate::routing::router::{self, LocalQueue};
 use crate::status::{self, Reason};
 
-/// Number of names that are tried for an outbox, since queues on other shards may have taken some of them.
-pub(super) const OUTBOX_NAMES: u32 = 16;
 /// Delay before an outbox that is being created is looked up again.
 const LOOKUP_RETRY_DELAY: Duration = Duration::from_millis(10);
 
@@ -88,16 +87,15 @@ pub(super) async fn find_or_create_outbox(
         let name = outbox_name(id, number);
         let mut error = match router::find_queue(state, namespace, &name).await {
             Ok(entry) if entry.group == id && entry.kind() == QueueKind::Queue => return Ok(entry.uid),
-            // In a restored cluster, the name may belong to a queue on another shard.
-            Ok(_) if number < OUTBOX_NAMES => {
+            // A restore, or a move of the home queue during the creation, has put it on another shard.
+            Ok(_) => {
                 number += 1;
                 continue;
             }
-            Ok(_) => return Err(status::internal("no name is left for an outbox")),
             Err(error) => error,
         };
         if status::has_reason(&error, Reason::QueueNotFound) {
-            match create_outbox(state, (namespace, name), home_queue, deadline).await {
+            match create_outbox(state, id, (namespace, name), home_queue, deadline).await {
                 Ok(_) => continue,
                 Err(why) => error = why,
             }
@@ -115,10 +113,15 @@ pub(super) async fn find_or_create_outbox(
 
 async fn create_outbox(
     state: &NodeState,
+    shard: RaftGroupId,
     (namespace, name): (&str, String),
     home_queue: &str,
     deadline: Instant,
 ) -> Result<u64, Status> {
+    // The outbox goes where its home queue is now. Without this check, every name would land there.
+    if router::find_queue_at_leader(state, namespace, home_queue).await?.group != shard {
+        return Err(status::from_rejection(&Rejection::Moved));
+    }
     let settings = QueueSettings { body_bytes_max: BODY_BYTES_MAX, ..QueueSettings::default() };
     let namespace = namespace.to_owned();
     let colocate_with = home_queue.to_owned();
