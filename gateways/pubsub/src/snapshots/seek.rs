@@ -2,7 +2,7 @@
 
 use std::time::SystemTime;
 
-use phalanx_client::{AccessAction, Peek, StandaloneSubscription};
+use phalanx_client::{AccessAction, Error, Peek, StandaloneSubscription};
 use phalanx_levels::Feature;
 use tonic::Status;
 
@@ -44,12 +44,9 @@ async fn to_snapshot(call: &Call, subscription: &Subscription, name: &SnapshotNa
     }
     let admin = client.admin();
     let holder = &snapshot.subscription.queue;
+    let name = subscription.name.native();
     if call.state.features.has(Feature::Ends) {
-        return admin
-            .restore_backlog_of(NO_TOPIC, &subscription.name.native(), holder)
-            .await
-            .or_status()
-            .map(drop);
+        return repeat_if_lost(|| admin.restore_backlog_of(NO_TOPIC, &name, holder)).await;
     }
     let oldest_age = admin.queue_info(holder).await.or_status()?.oldest_age.unwrap_or_default();
     if subscriptions::settings::ttl(&subscription.resource).is_some_and(|ttl| ttl <= oldest_age) {
@@ -57,7 +54,7 @@ async fn to_snapshot(call: &Call, subscription: &Subscription, name: &SnapshotNa
             "Messages of the snapshot would expire at once. Raise message_retention_duration first.",
         ));
     }
-    admin.seek_to_backlog_of(NO_TOPIC, &subscription.name.native(), holder).await.or_status().map(drop)
+    repeat_if_lost(|| admin.seek_to_backlog_of(NO_TOPIC, &name, holder)).await
 }
 
 async fn to_time(
@@ -78,7 +75,19 @@ async fn to_time(
         time = time.max(page.messages.first().map_or(created, |oldest| oldest.enqueued.min(created)));
     }
     let admin = call.client(project)?.admin();
-    admin.seek_backlog_since(NO_TOPIC, &row.subscription.name, time, with_acked).await.or_status().map(drop)
+    repeat_if_lost(|| admin.seek_backlog_since(NO_TOPIC, &row.subscription.name, time, with_acked)).await
+}
+
+/// The native client does not repeat a seek whose response a stopping leader has lost. Google's clients do.
+async fn repeat_if_lost<T, F>(seek: impl Fn() -> F) -> Result<(), Status>
+where
+    F: Future<Output = Result<T, Error>>,
+{
+    let mut outcome = seek().await.map(drop);
+    if outcome.as_ref().is_err_and(Error::is_outcome_unknown) {
+        outcome = seek().await.map(drop);
+    }
+    outcome.or_status()
 }
 
 /// Whether the topic retains messages for all its subscriptions.
