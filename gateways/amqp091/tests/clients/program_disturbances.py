@@ -67,6 +67,8 @@ def _needs_level_10(step):
         0 in (options.get("max_length"), options.get("max_length_bytes"))
         or not all(0 <= priority <= PRIORITY_MAX_BELOW_10 for priority in priorities)
         or not {"frame_room", "padding", "annotation_bytes"}.isdisjoint([*options, *options.get("modified", {})])
+        # A cancelled consumer that still holds messages retires, and is no longer counted.
+        or step.verb == "cancel"
         # The end of a link's session counts as a delivery, and a stream without acks is resumed.
         or step.verb == "receive"
         or (step.verb == "consume" and options.get("no_ack", False))

@@ -13,24 +13,25 @@ final class Await {
     }
 
     static void until(String what, Callable<Boolean> condition) throws Exception {
-        until(what, PAUSE_MS_MIN, condition);
+        until(what, PAUSE_MS_MIN, 0, condition);
     }
 
     /** For what takes a few heartbeats. */
     static void untilRebalanced(String what, Callable<Boolean> condition) throws Exception {
-        until(what, REBALANCE_PAUSE_MS_MIN, condition);
+        until(what, REBALANCE_PAUSE_MS_MIN, 0, condition);
     }
 
-    /** For what takes seconds, such as compaction. */
-    static void slowlyUntil(String what, Callable<Boolean> condition) throws Exception {
-        until(what, PAUSE_MS_MAX, condition);
+    /** For what takes seconds, such as compaction, and may be postponed by up to {@code delayMs}. */
+    static void slowlyUntil(String what, long delayMs, Callable<Boolean> condition) throws Exception {
+        until(what, PAUSE_MS_MAX, delayMs, condition);
     }
 
-    private static void until(String what, long pauseMsMin, Callable<Boolean> condition) throws Exception {
+    private static void until(String what, long pauseMsMin, long delayMs, Callable<Boolean> condition)
+            throws Exception {
         long start = System.nanoTime();
         while (!condition.call()) {
             long waitedMs = (System.nanoTime() - start) / 1_000_000;
-            if (waitedMs > Options.TIMEOUT_MS) {
+            if (waitedMs > Options.TIMEOUT_MS + delayMs) {
                 throw new TimeoutException(what);
             }
             Thread.sleep(Math.min(pauseMsMin + waitedMs / 10, PAUSE_MS_MAX));

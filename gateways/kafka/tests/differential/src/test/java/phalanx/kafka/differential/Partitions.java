@@ -24,6 +24,7 @@ final class Partitions {
     private final Clients clients;
     private final Topics topics;
     private final Notation notation;
+    private final long beganNs = System.nanoTime();
     /** Until records may have been deleted, a read saves the request for the start. */
     private int start;
 
@@ -95,9 +96,11 @@ final class Partitions {
         }
         var reader = clients.reader(IsolationLevel.READ_COMMITTED);
         var outcome = new ArrayList<String>();
+        // Phalanx postpones compaction by as long as a transaction was open, which a disturbance prolongs.
+        long ageMs = (System.nanoTime() - beganNs) / 1_000_000;
         for (var partition : probes.keySet()) {
             long probe = probes.get(partition);
-            Await.slowlyUntil("the partition is compacted", () ->
+            Await.slowlyUntil("the partition is compacted", ageMs, () ->
                     reader.read(partition, probe).records().stream().allMatch(left -> left.offset() > probe));
             var records = reader.read(partition, Reader.FROM_START).records();
             records.removeIf(record -> PROBE.equals(record.key()));

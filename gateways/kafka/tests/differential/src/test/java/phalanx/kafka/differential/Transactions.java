@@ -54,7 +54,8 @@ final class Transactions {
     String awaitTimeout(Step step) throws Exception {
         var id = step.word(0);
         Step.skipUnless(ids.contains(id) && description(id).transactionTimeoutMs() < Options.TIMEOUT_MS);
-        Await.slowlyUntil("it has timed out", () -> description(id).state() != TransactionState.ONGOING);
+        Await.slowlyUntil("it has timed out", 0, () ->
+                description(id).state() != TransactionState.ONGOING);
         awaitMarkers(id);
         return description(id).state().toString();
     }
