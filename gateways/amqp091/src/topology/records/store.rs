@@ -73,23 +73,24 @@ impl RecordStore {
     pub(in crate::topology) async fn put(&self, entry: &Entry, if_version: Option<u64>) -> Result<bool> {
         let value = serde_json::to_vec(entry).expect("all keys of an entry are text");
         let key = entry.key();
-        self.change(|| self.records.put(KIND, &key, value.clone(), if_version)).await
+        self.change(if_version, || self.records.put(KIND, &key, value.clone(), if_version)).await
     }
 
     /// Deletes a record. Otherwise as [`Self::put`].
     pub(in crate::topology) async fn delete(&self, key: &str, if_version: Option<u64>) -> Result<bool> {
-        self.change(|| self.records.delete(KIND, key, if_version)).await
+        self.change(if_version, || self.records.delete(KIND, key, if_version)).await
     }
 
-    async fn change<T, F>(&self, write: impl Fn() -> F) -> Result<bool>
+    async fn change<T, F>(&self, if_version: Option<u64>, write: impl Fn() -> F) -> Result<bool>
     where
         F: Future<Output = Result<T, Error>>,
     {
         let began = Instant::now();
         let mut outcome = write().await.map(drop);
         // After a lost response, a version mismatch is reported as an unknown outcome. Unlike an outage, that
-        // ends the call long before its deadline.
-        if outcome.as_ref().is_err_and(Error::is_outcome_unknown) && began.elapsed() < REQUEST_DEADLINE / 2 {
+        // ends the call long before its deadline. Without a version, a repetition could undo a later change.
+        let may_repeat = if_version.is_some() && began.elapsed() < REQUEST_DEADLINE / 2;
+        if may_repeat && outcome.as_ref().is_err_and(Error::is_outcome_unknown) {
             outcome = write().await.map(drop);
         }
         let is_done = match outcome {
