@@ -16,6 +16,10 @@ use crate::router::QueueKey;
 
 /// Maximum size of the messages of one staging call, in bytes. A single message may be larger.
 const STAGE_BYTES_MAX: usize = 2 * 1024 * 1024;
+/// How often the messages of one transaction are staged.
+const STAGE_ATTEMPTS_MAX: u32 = 3;
+/// The words with which nodes of all versions refuse a commit whose messages are on another shard.
+const NOT_STAGED: &str = "nothing is staged";
 /// How long a commit waits for its messages. The SDKs of Service Bus give up after a minute.
 const ARRIVAL_WAIT_MAX: Duration = Duration::from_secs(50);
 
@@ -60,13 +64,30 @@ impl Client {
         let responses = match bytes_max.filter(|bytes_max| request.encoded_len() > *bytes_max) {
             None => self.commit_transaction(&home, request).await?,
             Some(bytes_max) => {
-                let staged = Box::pin(self.stage_sends(&home, request.clone(), bytes_max)).await?;
-                self.commit_transaction(&home, &staged).await?;
+                Box::pin(self.stage_and_commit(&home, request, bytes_max)).await?;
                 vec![v1::SendResponse::default(); request.sends.len()]
             }
         };
         let sends = responses.iter().zip(&request.sends);
         Ok(sends.flat_map(|(sent, send)| sent_results(sent, send.messages.len())).collect())
+    }
+
+    /// Staged messages stay on their shard, so they are staged again if `home` moves before the commit.
+    async fn stage_and_commit(
+        &self,
+        home: &QueueKey,
+        request: &v1::TransactRequest,
+        bytes_max: usize,
+    ) -> Result<(), Error> {
+        let mut attempts_left = STAGE_ATTEMPTS_MAX;
+        loop {
+            attempts_left -= 1;
+            let staged = self.stage_sends(home, request.clone(), bytes_max).await?;
+            match self.commit_transaction(home, &staged).await {
+                Err(Error::Invalid { message }) if message.contains(NOT_STAGED) && attempts_left > 0 => {}
+                committed => return committed.map(drop),
+            }
+        }
     }
 
     /// Returns the request with the ids of the staging calls in place of its messages.

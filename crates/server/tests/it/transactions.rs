@@ -235,6 +235,29 @@ async fn a_duplicate_rolls_back_on_any_shard_and_when_staged_but_a_retry_of_a_re
     cluster.stop_all().await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_staged_transaction_commits_once_although_its_queue_moves_during_the_staging() {
+    let mut cluster = TestCluster::started(3).await;
+    let client = client(&cluster).await;
+    let admin = client.admin();
+    let shard = admin.create_queue("out", QueueSettings::default()).await.unwrap().shard;
+    // Each message is staged by a call of its own.
+    let bodies: Vec<String> = (0..300).map(|number| number.to_string()).collect();
+    let commit = client.transaction().await_arrival().stage_above(1).send("out", bodies.clone()).commit();
+    let move_away = async {
+        eventually("the staging has begun", async || {
+            let queues = admin.list_queues().await.ok()?;
+            queues.into_iter().find(|queue| queue.name.starts_with("~outbox."))
+        })
+        .await;
+        admin.move_queue("out", shard % 3 + 1).await.unwrap();
+    };
+    tokio::join!(commit, move_away).0.unwrap();
+    assert_eq!(admin.queue_info("out").await.unwrap().sent_total, 300);
+    assert_eq!(drain(&client, "out", bodies.len()).await, bodies);
+    cluster.stop_all().await;
+}
+
 /// Acknowledges a new message of `source`, and sends `bodies` to `out`.
 async fn pass_on(client: &Client, source: &str, bodies: &[&str]) -> Result<(), Error> {
     client.send(source, ["input"]).await.unwrap();
