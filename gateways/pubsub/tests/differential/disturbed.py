@@ -4,10 +4,11 @@ from phalanx_harness.differential import Step, kind_of
 
 
 def level(steps):
-    """The features that upgrading.md lists under level 10: the order of acks, snapshots, and scoped ack ids."""
+    """The features that upgrading.md lists under level 10: order of acks, snapshots, scoped ack ids, and attempts."""
     is_ordered = any(step.options.get("ordered") for step in steps)
     verb = steps[-1].verb
-    return 10 if verb in ("snapshot", "seek", "acknowledge_elsewhere") or (is_ordered and verb == "settle") else 9
+    is_new = verb in ("snapshot", "seek", "acknowledge_elsewhere", "set_attempts")
+    return 10 if is_new or (is_ordered and verb == "settle") else 9
 
 
 def interrupt(before, disturbance, after):
