@@ -84,12 +84,14 @@ impl Connection {
                 inbox.is_draining = drain;
                 inbox
                     .flow_time
-                    .get_or_insert(FlowTime { arrived_at: Instant::now(), settled_at: core.settled_at });
+                    .get_or_insert(FlowTime { arrived_at: Instant::now(), unblocked_at: core.unblocked_at });
                 inbox.push(LinkEvent::Flow);
             }
             Event::Transfer { delivery, message_format, settled, state, payload } => {
                 self.unfinished.finish_message(payload.len(), core.engine.buffered_bytes());
                 let memory = self.input.count(size_of::<Incoming>() + payload.len());
+                let arrived_at = Instant::now();
+                core.requested_at = arrived_at;
                 let inbox = core.inboxes.get_mut(&delivery.link)?;
                 if inbox.is_coordinator {
                     (self.track_request)(&payload);
@@ -101,13 +103,14 @@ impl Connection {
                     settled,
                     state,
                     payload,
-                    arrived_at: Instant::now(),
+                    arrived_at,
                     turn,
                     _memory: memory,
                 };
                 inbox.push(LinkEvent::Transfer(incoming));
             }
             Event::Disposition { delivery, tag, settled, state } => {
+                core.requested_at = Instant::now();
                 core.push(
                     delivery.link,
                     LinkEvent::Disposition(Disposition { delivery, tag, settled, state }),

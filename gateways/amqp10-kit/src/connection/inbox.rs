@@ -14,8 +14,8 @@ use super::{FRAME_BYTES_MAX, LinkEvent};
 #[derive(Clone, Copy)]
 pub(crate) struct FlowTime {
     pub(crate) arrived_at: Instant,
-    /// The gateway's last settlement on the connection before it.
-    pub(crate) settled_at: Option<Instant>,
+    /// The gateway's last slow settlement on the connection before it.
+    pub(crate) unblocked_at: Option<Instant>,
 }
 
 pub(super) struct Inbox {

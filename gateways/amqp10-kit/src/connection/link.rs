@@ -5,6 +5,7 @@ use std::future::poll_fn;
 use std::ops::Deref;
 use std::sync::Arc;
 use std::task::Poll;
+use std::time::Duration;
 
 use bytes::Bytes;
 use phalanx_amqp10_wire::{
@@ -16,6 +17,9 @@ use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 use super::shared::Shared;
 use super::{FlowTime, InputMemory, Turn};
 use crate::Condition;
+
+/// A peer that has sent nothing for this long before a settlement counts as having been blocked by it.
+const BLOCKED_MIN: Duration = Duration::from_millis(100);
 
 /// A link that the peer has attached. Dropping it refuses or detaches it, or responds to the peer's detach.
 pub struct Link {
@@ -186,9 +190,11 @@ impl LinkHandle {
     pub fn settle_all(&self, outcomes: impl IntoIterator<Item = (Delivery, DeliveryState)>) {
         self.shared.change(|core| {
             let now = Instant::now();
+            if now.duration_since(core.requested_at) >= BLOCKED_MIN {
+                core.unblocked_at = Some(now);
+            }
             for (delivery, state) in outcomes {
                 core.engine.settle(delivery, state);
-                core.settled_at = Some(now);
             }
         });
     }

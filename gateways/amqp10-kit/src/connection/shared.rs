@@ -35,8 +35,10 @@ pub(super) struct Core {
     pub(super) is_closing: bool,
     /// Why a link has asked for the end of the connection.
     pub(super) end_error: Option<Error>,
-    /// When the gateway last settled a delivery, for which the peer may have been waiting.
-    pub(super) settled_at: Option<Instant>,
+    /// When the peer last sent a transfer or a disposition.
+    pub(super) requested_at: Instant,
+    /// When the gateway last settled a delivery for which the peer may have been blocked.
+    pub(super) unblocked_at: Option<Instant>,
     /// All output that the socket has not taken.
     pub(super) backlog: Reservation,
     /// The part of the engine's output that is messages.
@@ -50,7 +52,8 @@ impl Shared {
             inboxes: BTreeMap::new(),
             is_closing: false,
             end_error: None,
-            settled_at: None,
+            requested_at: Instant::now(),
+            unblocked_at: None,
             backlog: output.empty_reservation(),
             transfer_bytes: 0,
         };

@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use crate::connection::FlowTime;
 
 /// A client has not stopped asking if it grants credit within this time after its credit was used up, or
-/// after a settlement. It may have been blocked on that, as in a commit during an election.
+/// after a slow settlement. It may have been blocked on that, as in a commit during an election.
 const RENEWAL_GAP_MAX: Duration = Duration::from_millis(250);
 
 #[derive(Default)]
@@ -41,7 +41,7 @@ impl DemandTime {
         };
         self.credit = CreditState::Left;
         let granted_at = flow_time.map_or_else(Instant::now, |flow| flow.arrived_at);
-        let busy_until = used_up_at.max(flow_time.and_then(|flow| flow.settled_at));
+        let busy_until = used_up_at.max(flow_time.and_then(|flow| flow.unblocked_at));
         if busy_until.is_none_or(|until| granted_at.duration_since(until) > RENEWAL_GAP_MAX) {
             self.asked_at = Some(granted_at);
         }

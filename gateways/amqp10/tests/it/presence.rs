@@ -9,7 +9,7 @@ use phalanx_gateway_amqp10::{Amqp10Gateway, Settings};
 use phalanx_gateway_testkit::{GatewayHandle, MemoryCluster};
 
 use crate::receiving::bodies;
-use crate::support::{RawClient, receiver};
+use crate::support::{RawClient, message, receiver, sender};
 
 const TIME_TO_LIVE: Duration = Duration::from_millis(500);
 
@@ -66,4 +66,29 @@ async fn a_receiver_gets_such_a_message_if_the_outage_has_held_up_its_settlement
         client.drain(link, 1).await
     };
     assert_eq!(bodies(&tokio::join!(go_on, recover).0), ["short"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_quick_call_does_not_make_an_idle_receiver_count_as_held_up() {
+    let cluster = MemoryCluster::start().await;
+    let native = cluster.client(1);
+    for queue in ["q", "other"] {
+        native.admin().create_queue(queue, QueueSettings::default()).await.unwrap();
+    }
+    let gateway = GatewayHandle::start_at::<Amqp10Gateway>(&cluster, 1, Settings::default(), OpenDirectory);
+    let mut client = RawClient::new(gateway.socket(Peer::default())).open("localhost").await;
+    let link = client.attach(receiver("q")).await.unwrap();
+    let to_other = client.attach(sender("other")).await.unwrap();
+    client.flow(link, 1, false).await;
+    // The receiver returns with credit, so its queue keeps what expires in the next moments.
+    cluster.move_leader(3).await;
+    native
+        .send("q", [Message::new("first"), Message::new("short").ttl(Duration::from_millis(1))])
+        .await
+        .unwrap();
+    assert_eq!(bodies(&[client.receive(link).await]), ["first"]);
+    client.idle(Duration::from_millis(300)).await;
+    assert_eq!(native.admin().queue_info("q").await.unwrap().ready, 1, "it is kept");
+    client.send(to_other, &message("m")).await;
+    assert!(client.drain(link, 1).await.is_empty());
 }
