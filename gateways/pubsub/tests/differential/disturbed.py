@@ -12,6 +12,9 @@ def level(steps):
 
 
 def interrupt(before, disturbance, after):
+    if disturbance.arguments == ("rise", 9) and any(step.verb == "acknowledge_elsewhere" for step in after):
+        # An ack id from below level 10 does not name its subscription, even after the rise.
+        return [*before[:1], Step(disturbance.verb, *disturbance.arguments), *before[1:], *after]
     if kind_of(disturbance) != "crash":
         return [*before, disturbance, *after]
     # What is on its way through a stream would come again only after its deadline.
