@@ -263,6 +263,7 @@ impl RawClient {
             tokio::time::sleep(Duration::from_secs(1)).await;
             self.write(Frame { channel: 0, performative: None, payload: Bytes::new() }).await;
         }
+        tokio::time::sleep(Duration::from_nanos(time.subsec_nanos().into())).await;
     }
 
     pub async fn closed(&mut self) -> Option<Error> {
