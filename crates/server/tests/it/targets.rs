@@ -93,6 +93,30 @@ async fn a_staged_commit_follows_a_moved_target_and_is_refused_if_its_own_queue_
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_staged_commit_that_is_repeated_after_a_move_awaits_the_outbox_of_its_earlier_shard() {
+    let (mut cluster, client) = start().await;
+    let admin = client.admin();
+    // The target is full, so the message of the commit stays in the outbox.
+    client.send("far", ["first", "second"]).await.unwrap();
+    let stage = v1::TransactRequest { stage: true, ..request(1) };
+    let mut commit = request(2);
+    commit.sends[1].messages.clear();
+    commit.sends[1].staged.push(stage.request_id.clone());
+    transact(&cluster, stage).await.unwrap();
+    transact(&cluster, commit.clone()).await.unwrap();
+    let shard = admin.queue_info("near").await.unwrap().queue.shard;
+    admin.move_queue("near", shard % 3 + 1).await.unwrap();
+
+    commit.await_arrival = true;
+    let early = transact(&cluster, commit.clone()).await;
+    assert!(early.is_err(), "{early:?}");
+    assert_eq!(drain(&client, "far", 3).await, ["first", "second", "1"]);
+    let repeated = eventually("it has arrived", async || transact(&cluster, commit.clone()).await.ok()).await;
+    assert!(repeated.repeated && repeated.arriving.is_none());
+    cluster.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_source_keeps_only_what_its_deleted_target_has_not_taken() {
     let (mut cluster, client) = start().await;
     let admin = client.admin();

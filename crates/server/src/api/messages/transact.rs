@@ -184,21 +184,25 @@ async fn stored_reply_or(
     let mut response = response_from_reply(reply, &[])?;
     if request.await_arrival {
         // The transaction has committed, so an error here must not claim that nothing was written.
-        let routes = Box::pin(remaining_routes(state, local, request))
+        response.arriving = Box::pin(wait_for_earlier_attempt(state, local, request, deadline))
             .await
             .map_err(|error| status::outcome_unknown(error.message()))?;
-        response.arriving = arrival::wait(&local.replica, &routes, deadline).await;
     }
     Ok(response)
 }
 
-/// The outbox routes on which an earlier attempt may have left messages, except those to deleted targets.
-async fn remaining_routes(
+/// Waits for the messages that an earlier attempt may have left in an outbox, except those to deleted targets.
+async fn wait_for_earlier_attempt(
     state: &NodeState,
     local: &LocalQueue,
     request: &v1::TransactRequest,
-) -> Result<Vec<TransferRoute>, Status> {
+    deadline: Instant,
+) -> Result<Option<v1::PendingArrival>, Status> {
     let namespace = convert::namespace(&request.namespace)?;
+    let mut targets = Vec::new();
+    for send in &request.sends {
+        targets.extend(find_if_present(state, namespace, &send.queue).await?);
+    }
     let shard = local.replica.id();
     let mut routes = Vec::new();
     for number in 1.. {
@@ -206,14 +210,18 @@ async fn remaining_routes(
             break;
         };
         if outbox.group == shard && outbox.kind() == QueueKind::Queue {
-            for send in &request.sends {
-                let target = find_if_present(state, namespace, &send.queue).await?;
-                routes.extend(target.map(|target| TransferRoute { source: outbox.uid, target: target.uid }));
-            }
+            routes.extend(
+                targets.iter().map(|target| TransferRoute { source: outbox.uid, target: target.uid }),
+            );
             break;
         }
     }
-    Ok(routes)
+    let arriving = arrival::wait(&local.replica, &routes, deadline).await;
+    if arriving.is_none() {
+        // The attempt may have been applied on the shard that the home queue has left since.
+        arrival::wait_before_send(state, local, &targets).await?;
+    }
+    Ok(arriving)
 }
 
 async fn find_if_present(
@@ -277,7 +285,12 @@ async fn serve(
     // This call commits nothing. It only waits for the messages of earlier commits.
     if let Some(pending) = &request.arriving {
         let arriving = if pending.outbox_uid == 0 {
-            Box::pin(arrival::wait_before_send(state, &local, namespace, &request.sends)).await?;
+            let mut targets = Vec::new();
+            for send in &request.sends {
+                let name = convert::queue_name("queue", &send.queue)?;
+                targets.push(Box::pin(router::find_queue(state, namespace, name)).await?);
+            }
+            Box::pin(arrival::wait_before_send(state, &local, &targets)).await?;
             None
         } else {
             Box::pin(arrival::wait_again(state, &local.replica, namespace, pending, deadline)).await?
@@ -303,10 +316,7 @@ async fn serve(
     if !request.stage
         && let Err(rejection) = Box::pin(arrival::wait_for_earlier(state, &local.replica, &command)).await
     {
-        let stored = stored_reply_or(state, &local, request, transaction_key, deadline, &rejection).await?;
-        // The messages that wait may be those of this transaction's first attempt, on another shard.
-        let may_be_elsewhere = request.await_arrival && stored.arriving.is_none();
-        return if may_be_elsewhere { Err(status::outcome_unknown(rejection.message())) } else { Ok(stored) };
+        return stored_reply_or(state, &local, request, transaction_key, deadline, &rejection).await;
     }
     let awaited = if request.await_arrival { arrival::routes_of(&command) } else { Vec::new() };
     if !awaited.is_empty()
