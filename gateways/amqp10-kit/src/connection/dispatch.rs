@@ -90,8 +90,6 @@ impl Connection {
             Event::Transfer { delivery, message_format, settled, state, payload } => {
                 self.unfinished.finish_message(payload.len(), core.engine.buffered_bytes());
                 let memory = self.input.count(size_of::<Incoming>() + payload.len());
-                let arrived_at = Instant::now();
-                core.requested_at = arrived_at;
                 let inbox = core.inboxes.get_mut(&delivery.link)?;
                 if inbox.is_coordinator {
                     (self.track_request)(&payload);
@@ -103,18 +101,15 @@ impl Connection {
                     settled,
                     state,
                     payload,
-                    arrived_at,
+                    arrived_at: Instant::now(),
                     turn,
                     _memory: memory,
                 };
                 inbox.push(LinkEvent::Transfer(incoming));
             }
             Event::Disposition { delivery, tag, settled, state } => {
-                core.requested_at = Instant::now();
-                core.push(
-                    delivery.link,
-                    LinkEvent::Disposition(Disposition { delivery, tag, settled, state }),
-                );
+                let disposition = Disposition { delivery, tag, settled, state, arrived_at: Instant::now() };
+                core.push(delivery.link, LinkEvent::Disposition(disposition));
             }
             Event::Detached { link, closed, .. } => match core.inboxes.get_mut(&link) {
                 Some(inbox) => {

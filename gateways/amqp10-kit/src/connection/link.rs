@@ -18,7 +18,7 @@ use super::shared::Shared;
 use super::{FlowTime, InputMemory, Turn};
 use crate::Condition;
 
-/// A peer that has sent nothing for this long before a settlement counts as having been blocked by it.
+/// A peer that has waited this long for a settlement counts as having been blocked by it.
 const BLOCKED_MIN: Duration = Duration::from_millis(100);
 
 /// A link that the peer has attached. Dropping it refuses or detaches it, or responds to the peer's detach.
@@ -63,6 +63,7 @@ pub struct Disposition {
     pub tag: Bytes,
     pub settled: bool,
     pub state: Option<DeliveryState>,
+    pub(crate) arrived_at: Instant,
 }
 
 impl Link {
@@ -178,7 +179,7 @@ impl LinkHandle {
     }
 
     pub fn settle(&self, delivery: Delivery, state: DeliveryState) {
-        self.settle_all([(delivery, state)]);
+        self.shared.change(|core| core.engine.settle(delivery, state));
     }
 
     /// Tells a state without settling, so that the peer can still give another outcome.
@@ -186,14 +187,18 @@ impl LinkHandle {
         self.shared.change(|core| core.engine.update(delivery, state));
     }
 
+    /// Settles deliveries for which the peer may have been waiting, each since the time that comes with it.
     /// The iterator runs under the connection's lock, so it must not use a link.
-    pub fn settle_all(&self, outcomes: impl IntoIterator<Item = (Delivery, DeliveryState)>) {
+    pub(crate) fn settle_awaited(
+        &self,
+        outcomes: impl IntoIterator<Item = (Delivery, Instant, DeliveryState)>,
+    ) {
         self.shared.change(|core| {
             let now = Instant::now();
-            if now.duration_since(core.requested_at) >= BLOCKED_MIN {
-                core.unblocked_at = Some(now);
-            }
-            for (delivery, state) in outcomes {
+            for (delivery, requested_at, state) in outcomes {
+                if now.duration_since(requested_at) >= BLOCKED_MIN {
+                    core.unblocked_at = Some(now);
+                }
                 core.engine.settle(delivery, state);
             }
         });

@@ -35,8 +35,6 @@ pub(super) struct Core {
     pub(super) is_closing: bool,
     /// Why a link has asked for the end of the connection.
     pub(super) end_error: Option<Error>,
-    /// When the peer last sent a transfer or a disposition.
-    pub(super) requested_at: Instant,
     /// When the gateway last settled a delivery for which the peer may have been blocked.
     pub(super) unblocked_at: Option<Instant>,
     /// All output that the socket has not taken.
@@ -52,7 +50,6 @@ impl Shared {
             inboxes: BTreeMap::new(),
             is_closing: false,
             end_error: None,
-            requested_at: Instant::now(),
             unblocked_at: None,
             backlog: output.empty_reservation(),
             transfer_bytes: 0,

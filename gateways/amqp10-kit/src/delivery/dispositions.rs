@@ -2,6 +2,7 @@
 
 use phalanx_amqp10_wire::{Delivery, DeliveryState};
 use phalanx_gateway::deliver::{Feed, Settler, Urgency};
+use tokio::time::Instant;
 
 use super::Settlement;
 use crate::connection::{Disposition, Link, LinkEvent};
@@ -32,7 +33,7 @@ pub(super) struct Dispositions<'a, O: Outcomes> {
 }
 
 /// A settlement, and its delivery unless the client expects no response.
-type Pending<L> = ((L, Settlement), Option<Delivery>);
+type Pending<L> = ((L, Settlement), Option<(Delivery, Instant)>);
 
 impl Disposition {
     pub fn transaction_and_outcome(&self) -> (Option<&[u8]>, Option<&DeliveryState>) {
@@ -63,7 +64,8 @@ impl<'a, O: Outcomes> Dispositions<'a, O> {
                 urgency = urgency.max(Urgency::Awaited);
             }
             bytes += settlement.bytes();
-            pending.push(((lock, settlement), (!disposition.settled).then_some(disposition.delivery)));
+            let awaited = (!disposition.settled).then_some((disposition.delivery, disposition.arrived_at));
+            pending.push(((lock, settlement), awaited));
         }
         self.settler.add(pending, bytes, urgency);
     }
@@ -78,8 +80,7 @@ async fn settle<O: Outcomes>(link: &Link, outcomes: &O, pending: Vec<Pending<O::
     let (settlements, unsettled): (Vec<_>, Vec<_>) = pending.into_iter().unzip();
     let states = outcomes.settle(&settlements).await;
     if unsettled.iter().any(Option::is_some) {
-        link.settle_all(
-            unsettled.into_iter().zip(states).filter_map(|(delivery, state)| delivery.zip(state)),
-        );
+        let awaited = unsettled.into_iter().zip(states).filter_map(|(awaited, state)| awaited.zip(state));
+        link.settle_awaited(awaited.map(|((delivery, arrived_at), state)| (delivery, arrived_at, state)));
     }
 }

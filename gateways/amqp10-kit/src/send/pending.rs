@@ -137,7 +137,7 @@ impl PendingTransfer {
             (Ok(outcome), Some(txn_id)) => provisional(txn_id, outcome),
             (Ok(outcome), None) => outcome,
         };
-        self.pipeline.link.settle(self.transfer.delivery, state);
+        self.pipeline.link.settle_awaited([(self.transfer.delivery, self.transfer.arrived_at, state)]);
     }
 
     /// The error for a transfer whose queue was replaced by one with other rules.

@@ -8,7 +8,7 @@ use futures::future::BoxFuture;
 use futures::stream::{self, FuturesUnordered};
 use futures::{FutureExt as _, StreamExt as _};
 use phalanx_amqp10_wire::{AttachTarget, Delivery, DeliveryState, Message, Symbol, TransactionRequest};
-use tokio::time::MissedTickBehavior;
+use tokio::time::{Instant, MissedTickBehavior};
 
 use super::open::unknown_id;
 use super::{TransactionSettings, Transactions};
@@ -74,7 +74,7 @@ impl Coordinator<'_> {
                 if let LinkEvent::Transfer(mut incoming) = event
                     && let Err(error) = self.handle(&mut incoming)
                 {
-                    answer(self.link, incoming.delivery, Err(error));
+                    answer(self.link, incoming.delivery, incoming.arrived_at, Err(error));
                 }
             }
         }
@@ -82,7 +82,7 @@ impl Coordinator<'_> {
 
     fn handle(&mut self, incoming: &mut Incoming) -> Result<(), Error> {
         let Self { transactions, link, settings, .. } = *self;
-        let delivery = incoming.delivery;
+        let Incoming { delivery, arrived_at, .. } = *incoming;
         let request =
             Message::decode(&incoming.payload).and_then(|body| TransactionRequest::from_message(&body));
         match request.map_err(|error| Error::new(Condition::DecodeError, error.to_string()))? {
@@ -92,7 +92,7 @@ impl Coordinator<'_> {
             TransactionRequest::Declare { global_id: None } => {
                 let txn_id = transactions.declare(settings)?;
                 self.declared.insert(txn_id.clone());
-                answer(link, delivery, Ok(DeliveryState::Declared { txn_id }));
+                answer(link, delivery, arrived_at, Ok(DeliveryState::Declared { txn_id }));
             }
             TransactionRequest::Discharge { txn_id, fail } => {
                 let txn_id = self.declared.take(&txn_id).ok_or_else(unknown_id)?;
@@ -103,7 +103,7 @@ impl Coordinator<'_> {
                         turn.enter(&Path::Transaction).await;
                     }
                     let result = transactions.discharge(&txn_id, fail, settings).await;
-                    answer(link, delivery, result.map(|()| DeliveryState::Accepted));
+                    answer(link, delivery, arrived_at, result.map(|()| DeliveryState::Accepted));
                 }));
             }
         }
@@ -122,12 +122,12 @@ impl Coordinator<'_> {
     }
 }
 
-fn answer(link: &Link, delivery: Delivery, outcome: Result<DeliveryState, Error>) {
+fn answer(link: &Link, delivery: Delivery, arrived_at: Instant, outcome: Result<DeliveryState, Error>) {
     match outcome {
-        Ok(state) => link.settle(delivery, state),
+        Ok(state) => link.settle_awaited([(delivery, arrived_at, state)]),
         // To a client, a rejected discharge is a rollback. Only a lost link leaves the outcome in doubt.
         Err(error) if error.condition == Condition::Timeout => link.end(error),
-        Err(error) => link.settle(delivery, link.rejection(error)),
+        Err(error) => link.settle_awaited([(delivery, arrived_at, link.rejection(error))]),
     }
     link.add_credit(1);
 }

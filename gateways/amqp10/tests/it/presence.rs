@@ -3,10 +3,12 @@
 use std::time::Duration;
 
 use phalanx_amqp10_wire::DeliveryState::Accepted;
+use phalanx_amqp10_wire::{Disposition, Frame, Role, Transfer};
 use phalanx_client::{Message, Peek, QueueSettings};
 use phalanx_gateway::{OpenDirectory, Peer};
 use phalanx_gateway_amqp10::{Amqp10Gateway, Settings};
 use phalanx_gateway_testkit::{GatewayHandle, MemoryCluster};
+use tokio::time::timeout;
 
 use crate::receiving::bodies;
 use crate::support::{RawClient, message, receiver, sender};
@@ -55,6 +57,8 @@ async fn a_receiver_gets_such_a_message_if_the_outage_has_held_up_its_settlement
     native.send("q", [Message::new("first"), Message::new("short").ttl(TIME_TO_LIVE)]).await.unwrap();
     client.flow(link, 1, false).await;
     let first = client.receive(link).await;
+    native.admin().create_queue("other", QueueSettings::default()).await.unwrap();
+    let busy = client.attach(sender("other")).await.unwrap();
 
     cluster.lose_majority().await;
     let recover = async {
@@ -62,7 +66,16 @@ async fn a_receiver_gets_such_a_message_if_the_outage_has_held_up_its_settlement
         cluster.heal().await;
     };
     let go_on = async {
-        client.settle(&first, Accepted).await;
+        let state = Some(Accepted);
+        let accept = Disposition { role: Role::Receiver, first: first.id, state, ..Disposition::default() };
+        client.write(Frame::new(link, accept)).await;
+        // Another session of the connection is never silent for long.
+        for _ in 0..100 {
+            client.transfer(busy, Transfer::default(), message("m").to_bytes()).await;
+            if timeout(Duration::from_millis(50), client.outcome(link, first.id)).await.is_ok() {
+                break;
+            }
+        }
         client.drain(link, 1).await
     };
     assert_eq!(bodies(&tokio::join!(go_on, recover).0), ["short"]);
