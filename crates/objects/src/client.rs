@@ -173,7 +173,7 @@ impl Objects {
             let mut reply = Reply::decode(&self.relay(&request).await?.answers[0]);
             if matches!(reply, Reply::AskAll) {
                 request.to_all = true;
-                let AskGatewayResponse { answers, silent_nodes } = self.relay(&request).await?;
+                let AskGatewayResponse { answers, silent_nodes, .. } = self.relay(&request).await?;
                 reply = merge(&question, answers.iter().map(Reply::decode).collect(), &silent_nodes);
             }
             if let Reply::Failed(ObjectError::Unavailable(text)) = &mut reply

@@ -20,7 +20,22 @@ pub fn raise_limit() -> u64 {
     if let Err(error) = crate::system().raise_descriptor_limit() {
         tracing::warn!(%error, "the limit of open files was not raised");
     }
+    limit()
+}
+
+/// This process's limit of open files.
+pub fn limit() -> u64 {
     getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX)
+}
+
+/// The number of files that this process has open, if the system reports it.
+pub fn open_count() -> Option<u64> {
+    let folder = crate::system().proc_dir()?.join("self/fd");
+    // From Linux 6.2 on, the size is the count, which saves a listing of every connection.
+    match std::fs::metadata(&folder).ok()?.len() {
+        0 => Some(std::fs::read_dir(&folder).ok()?.count() as u64),
+        count => Some(count),
+    }
 }
 
 /// True when the process or the whole system has as many open files as it may.

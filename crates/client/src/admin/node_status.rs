@@ -34,6 +34,18 @@ pub struct NodeResources {
     pub fsync_p99: Option<Duration>,
     /// When the node started.
     pub started: Option<SystemTime>,
+    /// The free disk space below which the node rejects messages, in bytes, if known.
+    pub disk_free_bytes_min: Option<u64>,
+    /// The node's memory budget in bytes, if known.
+    pub memory_bytes_max: Option<u64>,
+    /// The id of the node's process, if known.
+    pub pid: Option<u32>,
+    /// The number of processors that the node may use, if known.
+    pub processors: Option<u32>,
+    /// The number of the node's open file descriptors, if known.
+    pub open_files: Option<u64>,
+    /// The limit of `open_files`, if known.
+    pub open_files_max: Option<u64>,
 }
 
 impl NodeResources {
@@ -50,6 +62,12 @@ impl NodeResources {
             commit_p99: non_zero(resources.commit_p99_us).map(Duration::from_micros),
             fsync_p99: non_zero(resources.fsync_p99_us).map(Duration::from_micros),
             started: non_zero(resources.started_ms).map(system_time),
+            disk_free_bytes_min: non_zero(resources.disk_free_bytes_min),
+            memory_bytes_max: non_zero(resources.memory_bytes_max),
+            pid: resources.process.map(|process| process.pid),
+            processors: resources.process.map(|process| process.processors),
+            open_files: resources.process.map(|process| process.open_files),
+            open_files_max: resources.process.map(|process| process.open_files_max),
         }
     }
 }

@@ -116,7 +116,7 @@ impl DiskMonitor {
     /// known.
     #[must_use]
     pub fn room_bytes(&self) -> Option<u64> {
-        let min_bytes = free_bytes_min(self.configured_bytes, self.total_bytes());
+        let min_bytes = self.free_bytes_min();
         let room_bytes = room_bytes(self.free_bytes()?, min_bytes, self.log_bytes_max);
         Some(if self.is_low() { 0 } else { room_bytes })
     }
@@ -125,6 +125,12 @@ impl DiskMonitor {
     #[must_use]
     pub fn total_bytes(&self) -> u64 {
         self.total_bytes.load(Ordering::Relaxed)
+    }
+
+    /// The free space below which the node rejects messages, bytes.
+    #[must_use]
+    pub fn free_bytes_min(&self) -> u64 {
+        free_bytes_min(self.configured_bytes, self.total_bytes())
     }
 
     /// Size of the checkpoint store on disk some seconds ago, bytes.

@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use phalanx_os::descriptors;
 use phalanx_proto::v1;
 
 use super::node_state::NodeState;
@@ -62,18 +63,32 @@ pub fn report(state: &NodeState) -> v1::NodeResources {
     let uptime = state.clock.monotonic().saturating_sub(monitor.started);
     let (disk_free_bytes, disk_bytes) =
         state.disk_monitor.free_bytes().map_or((0, 0), |free| (free, state.disk_monitor.total_bytes()));
+    let memory_bytes = (monitor.resident_bytes)();
     v1::NodeResources {
         disk_free_bytes,
         disk_bytes,
         is_disk_nearly_full: state.disk_monitor.is_low(),
         log_bytes: state.groups.disk_usage().log_bytes,
         log_bytes_max: state.config.wal.budget_bytes,
-        memory_bytes: (monitor.resident_bytes)().unwrap_or(0),
+        memory_bytes: memory_bytes.unwrap_or(0),
         connections: state.call_metrics.connections.load(Ordering::Relaxed),
         commit_p99_us: now.commits.p99_us_since(&earlier.commits).unwrap_or(0),
         fsync_p99_us: now.log_writes.p99_us_since(&earlier.log_writes).unwrap_or(0),
         started_ms: state.clock.wall_ms().saturating_sub(uptime.as_millis() as u64),
+        disk_free_bytes_min: state.disk_monitor.free_bytes_min(),
+        memory_bytes_max: state.config.limits.memory_budget_bytes(),
+        // A simulated node has no memory figure, because it has no process of its own.
+        process: memory_bytes.and_then(|_| describe_process()),
     }
+}
+
+fn describe_process() -> Option<v1::NodeProcess> {
+    Some(v1::NodeProcess {
+        pid: std::process::id(),
+        processors: std::thread::available_parallelism().ok()?.get() as u32,
+        open_files: descriptors::open_count()?,
+        open_files_max: descriptors::limit(),
+    })
 }
 
 fn take_sample(state: &NodeState) -> LatencySample {

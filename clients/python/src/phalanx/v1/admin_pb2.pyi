@@ -1558,7 +1558,7 @@ class HealthCondition(_message.Message):
     def __init__(self, kind: _Optional[str] = ..., is_critical: bool = ..., group: _Optional[int] = ..., text: _Optional[str] = ...) -> None: ...
 
 class NodeResources(_message.Message):
-    __slots__ = ("disk_free_bytes", "disk_bytes", "is_disk_nearly_full", "log_bytes", "log_bytes_max", "memory_bytes", "connections", "commit_p99_us", "fsync_p99_us", "started_ms")
+    __slots__ = ("disk_free_bytes", "disk_bytes", "is_disk_nearly_full", "log_bytes", "log_bytes_max", "memory_bytes", "connections", "commit_p99_us", "fsync_p99_us", "started_ms", "disk_free_bytes_min", "memory_bytes_max", "process")
     DISK_FREE_BYTES_FIELD_NUMBER: _ClassVar[int]
     DISK_BYTES_FIELD_NUMBER: _ClassVar[int]
     IS_DISK_NEARLY_FULL_FIELD_NUMBER: _ClassVar[int]
@@ -1569,6 +1569,9 @@ class NodeResources(_message.Message):
     COMMIT_P99_US_FIELD_NUMBER: _ClassVar[int]
     FSYNC_P99_US_FIELD_NUMBER: _ClassVar[int]
     STARTED_MS_FIELD_NUMBER: _ClassVar[int]
+    DISK_FREE_BYTES_MIN_FIELD_NUMBER: _ClassVar[int]
+    MEMORY_BYTES_MAX_FIELD_NUMBER: _ClassVar[int]
+    PROCESS_FIELD_NUMBER: _ClassVar[int]
     disk_free_bytes: int
     disk_bytes: int
     is_disk_nearly_full: bool
@@ -1579,7 +1582,22 @@ class NodeResources(_message.Message):
     commit_p99_us: int
     fsync_p99_us: int
     started_ms: int
-    def __init__(self, disk_free_bytes: _Optional[int] = ..., disk_bytes: _Optional[int] = ..., is_disk_nearly_full: bool = ..., log_bytes: _Optional[int] = ..., log_bytes_max: _Optional[int] = ..., memory_bytes: _Optional[int] = ..., connections: _Optional[int] = ..., commit_p99_us: _Optional[int] = ..., fsync_p99_us: _Optional[int] = ..., started_ms: _Optional[int] = ...) -> None: ...
+    disk_free_bytes_min: int
+    memory_bytes_max: int
+    process: NodeProcess
+    def __init__(self, disk_free_bytes: _Optional[int] = ..., disk_bytes: _Optional[int] = ..., is_disk_nearly_full: bool = ..., log_bytes: _Optional[int] = ..., log_bytes_max: _Optional[int] = ..., memory_bytes: _Optional[int] = ..., connections: _Optional[int] = ..., commit_p99_us: _Optional[int] = ..., fsync_p99_us: _Optional[int] = ..., started_ms: _Optional[int] = ..., disk_free_bytes_min: _Optional[int] = ..., memory_bytes_max: _Optional[int] = ..., process: _Optional[_Union[NodeProcess, _Mapping]] = ...) -> None: ...
+
+class NodeProcess(_message.Message):
+    __slots__ = ("pid", "processors", "open_files", "open_files_max")
+    PID_FIELD_NUMBER: _ClassVar[int]
+    PROCESSORS_FIELD_NUMBER: _ClassVar[int]
+    OPEN_FILES_FIELD_NUMBER: _ClassVar[int]
+    OPEN_FILES_MAX_FIELD_NUMBER: _ClassVar[int]
+    pid: int
+    processors: int
+    open_files: int
+    open_files_max: int
+    def __init__(self, pid: _Optional[int] = ..., processors: _Optional[int] = ..., open_files: _Optional[int] = ..., open_files_max: _Optional[int] = ...) -> None: ...
 
 class ClockStatus(_message.Message):
     __slots__ = ("ahead_ms", "stepped_ms", "step_ms")

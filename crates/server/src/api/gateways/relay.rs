@@ -4,13 +4,14 @@
 //! change is sent only to a node that can serve it, and never twice.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::StreamExt as _;
-use futures::future::{join, join_all};
+use futures::future::{join_all, join3};
 use futures::stream::FuturesUnordered;
 use phalanx_proto::v1;
 use phalanx_state_machine::ids::NodeId;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::api::admin_call::AdminCall;
 use crate::api::cluster::ask_node;
@@ -20,6 +21,9 @@ use crate::auth::caller::Caller;
 use crate::net::forward::{self, CallKind};
 use crate::routing::node_state::NodeState;
 use crate::routing::router;
+
+/// How long a silent node has to refuse a connection, on a fast cluster.
+const REFUSAL_WAIT: Duration = Duration::from_millis(250);
 
 /// An admitted call, which may outlive its handler.
 pub(super) struct Relay {
@@ -84,11 +88,24 @@ impl Relay {
         let forwarded = serving.into_iter().map(|node| async move {
             self.forward(node, request).await.unwrap_or_else(|| vec![no_answer(node)])
         });
-        let (mut answers, forwarded) = join(join_all(own), join_all(forwarded)).await;
+        silent_nodes.sort_unstable();
+        let probes = silent_nodes.iter().filter(|_| request.to_all).map(|node| self.if_stopped(*node));
+        let (mut answers, forwarded, stopped) =
+            join3(join_all(own), join_all(forwarded), join_all(probes)).await;
         answers.extend(forwarded.into_iter().flatten());
         answers.sort_by_key(|answer| answer.node);
-        silent_nodes.sort_unstable();
-        v1::AskGatewayResponse { answers, silent_nodes }
+        v1::AskGatewayResponse {
+            answers,
+            silent_nodes,
+            stopped_nodes: stopped.into_iter().flatten().collect(),
+        }
+    }
+
+    async fn if_stopped(&self, node: NodeId) -> Option<NodeId> {
+        let groups = &self.state.groups;
+        let peer = self.state.peers.get(node)?;
+        let probe = Box::pin(groups.is_process_gone(&peer.peer_address));
+        timeout(groups.pace().allow_link(REFUSAL_WAIT), probe).await.ok()?.then_some(node)
     }
 
     /// The protocols that each other node serves, if it responds. Nothing is sent before the stream is
