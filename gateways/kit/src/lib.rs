@@ -25,7 +25,8 @@
 //! - A [`SettingEffect`] says what a setting of the original system does here.
 //! - [`upgrade`] tells operators what a higher feature level means for each object.
 //! - An [`ObjectSource`] shows operators the [`objects`] that clients made, and their [`Connections`].
-//! - [`catalog_objects`] is that source for objects that are each one queue, topic or subscription.
+//! - [`ask_peers`] asks the sources of all nodes for what only their gateways know.
+//! - [`catalog_objects`] is a source for objects that are each one queue, topic or subscription.
 //! - [`test_message`] is the action with which an operator sends a message to an object.
 //! - [`is_cluster_serving`] gives a health path its result.
 //! - [`metrics`] collects what the node shows of its gateways on `/metrics`.
@@ -99,7 +100,7 @@ pub use keyed_batcher::{KeyedBatcher, Lane};
 pub use listener::{Accepted, IncomingClients, Peer, Socket, accept};
 pub use lookup_cache::{LookupCache, Retention};
 pub use memory::{MemoryBudget, MemoryPool, MemoryShare, Pace, Reservation, paced_socket};
-pub use object_source::{Answer, ObjectServer, ObjectSlot, ObjectSource};
+pub use object_source::{Answer, ObjectServer, ObjectSlot, ObjectSource, PeerAnswers, ask_peers};
 pub use phalanx_formats::quote;
 pub use phalanx_objects as objects;
 pub use phalanx_os::LogLimit;

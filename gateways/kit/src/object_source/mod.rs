@@ -1,6 +1,7 @@
 //! The interface through which a gateway shows operators the objects that its clients created.
 
 mod collector;
+mod peers;
 mod server;
 
 use std::sync::{Arc, OnceLock};
@@ -11,6 +12,7 @@ use phalanx_objects::{
 };
 
 use crate::Caller;
+pub use peers::{PeerAnswers, ask_peers};
 pub use server::ObjectServer;
 
 /// What an [`ObjectSource`] returns.
@@ -71,6 +73,12 @@ pub trait ObjectSource: Send + Sync {
     /// Deletes an object with all its parts.
     fn remove<'a>(&'a self, _caller: &'a Caller, id: &'a ObjectId) -> Answer<'a, ()> {
         Box::pin(std::future::ready(Err(ObjectError::no_action(id, "delete"))))
+    }
+
+    /// Answers a question of [`ask_peers`]. Anybody can send one, so check `caller_name` with
+    /// [`Callers::is_own`](crate::Callers::is_own). `None`: it is refused.
+    fn answer_peer(&self, _caller_name: &str, _question: &[u8]) -> Option<Vec<u8>> {
+        None
     }
 }
 

@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use futures::StreamExt as _;
 use futures::future::BoxFuture;
-use phalanx_client::gateways::{self, AskGatewayRequest, Attachment, GatewayQuestion};
+use phalanx_client::gateways::{self, AskGatewayRequest, Attachment, GatewayOutcome, GatewayQuestion};
 use phalanx_client::{Client, Error};
 use phalanx_objects::wire::{Question, Reply};
 use phalanx_objects::{Change, ObjectError};
 use tokio::task::JoinSet;
 
-use super::{ObjectSlot, ObjectSource};
+use super::{ObjectSlot, ObjectSource, peers};
 use crate::{Caller, Protocol};
 
 /// Questions that are worked on at a time: as many as a node relays.
@@ -71,12 +71,26 @@ impl ObjectServer {
             let server = self.clone();
             let answers = attachment.answers.clone();
             tasks.spawn(async move {
-                let reply =
-                    server.reply(&caller, &request.unwrap_or_default()).await.unwrap_or_else(Reply::Failed);
+                let (outcome, body) = server.answer(&caller, &request.unwrap_or_default()).await;
                 // If the stream has ended, the node has told the asker.
-                let _ = answers.send((id, reply.outcome(), reply.encode().into())).await;
+                let _ = answers.send((id, outcome, body.into())).await;
             });
         }
+    }
+
+    async fn answer(&self, caller: &str, request: &AskGatewayRequest) -> (GatewayOutcome, Vec<u8>) {
+        // A declared change would get into the audit log unchecked.
+        if let Some(question) = request.body.strip_prefix(peers::PREFIX).filter(|_| request.change.is_none())
+        {
+            let source = self.sources.iter().find(|(protocol, _)| protocol.name == request.protocol);
+            let body = source.and_then(|(_, source)| source.answer_peer(caller, question));
+            return (
+                GatewayOutcome::Unknown,
+                body.map(|body| [peers::PREFIX, &body].concat()).unwrap_or_default(),
+            );
+        }
+        let reply = self.reply(caller, request).await.unwrap_or_else(Reply::Failed);
+        (reply.outcome(), reply.encode())
     }
 
     async fn reply(&self, caller: &str, request: &AskGatewayRequest) -> Result<Reply, ObjectError> {
