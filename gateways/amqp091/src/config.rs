@@ -14,6 +14,9 @@ const MEMORY_BYTES_MIN: usize = 64 << 20;
 /// RabbitMQ's default consumer timeout.
 const QUORUM_CONSUMER_TIMEOUT_MS: u64 = 30 * 60 * 1_000;
 
+/// The release of RabbitMQ whose defaults hold here, and with which the gateway is compared.
+const MODEL_VERSION: &str = "4.2.5";
+
 /// Settings of the gateway. Those that serde skips are no keys.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(default)]
@@ -23,7 +26,7 @@ pub struct Settings {
     /// with anything but RabbitMQ 3, tasks with a countdown block their worker.
     #[serde(skip)]
     pub product: String,
-    /// The version that clients are told.
+    /// The version that clients of AMQP 0-9-1 are told.
     pub version: String,
     /// The name of the cluster that clients are told, until the management API sets another.
     #[serde(skip)]
@@ -103,6 +106,13 @@ impl Settings {
     pub(crate) fn consumer_timeout(&self, is_quorum: bool) -> Option<Duration> {
         let timeout_ms = self.consumer_timeout_ms.or(is_quorum.then_some(QUORUM_CONSUMER_TIMEOUT_MS))?;
         (timeout_ms > 0).then(|| Duration::from_millis(timeout_ms))
+    }
+
+    /// The version that the management API and the metrics name. From one below 4, tools would conclude that
+    /// quorum queues have no delivery limit.
+    pub(crate) fn management_version(&self) -> &str {
+        let major = self.version.split('.').next().and_then(|major| major.parse::<u16>().ok());
+        if major >= Some(4) { &self.version } else { MODEL_VERSION }
     }
 
     pub(crate) fn check(&self) -> Result<(), ConfigError> {

@@ -24,6 +24,8 @@ use crate::users::Logins;
 pub struct AmqpGateway(Arc<GatewayState>);
 
 pub(crate) struct GatewayState {
+    /// Tells this gateway from the others, and from earlier ones of its node.
+    pub(crate) id: u64,
     pub(crate) settings: Settings,
     pub(crate) callers: Callers,
     pub(crate) logins: Logins,
@@ -63,6 +65,7 @@ impl AmqpGateway {
         let metrics = AmqpMetrics::register(metrics);
         let pool = |name, bytes_max, gauge| settings.memory.pool_up_to(name, bytes_max, Some(gauge));
         Self(Arc::new(GatewayState {
+            id: rand::random(),
             topology: Topology::start(
                 callers.clone(),
                 settings.virtual_hosts.clone(),

@@ -11,6 +11,7 @@
 //! | `users/` | logins with passwords from RabbitMQ, and tags and permissions as they were written |
 //! | `amqp10/` | all this for clients of AMQP 1.0, whose links another gateway serves |
 //! | `management/` | the HTTP API, a file for each kind of resource, and the import of definitions |
+//! | `statistics/` | counters of what clients do, which the gateways of a cluster add up |
 //! | `objects/` | what the console, the command line, `export` and `apply` see of all this |
 //!
 //! A publish is a send to the queues that the exchange leads to. What must outlive a connection is in the
@@ -24,7 +25,6 @@ mod config;
 mod connection;
 mod declarations;
 mod error;
-mod events;
 #[cfg(debug_assertions)]
 #[doc(hidden)]
 pub mod fuzzing;
@@ -38,6 +38,7 @@ mod objects;
 mod publish;
 mod registry;
 mod start;
+mod statistics;
 mod topology;
 mod users;
 

@@ -3,7 +3,6 @@
 use phalanx_gateway::metrics::{IntCounter, IntCounterVec, IntGauge, Metrics};
 
 use crate::error::ReplyError;
-use crate::events::EventCounts;
 
 pub(crate) struct AmqpMetrics {
     pub(crate) connections: IntGauge,
@@ -18,7 +17,6 @@ pub(crate) struct AmqpMetrics {
     pub(crate) unroutable: IntCounter,
     pub(crate) refused: IntCounter,
     pub(crate) delivered: IntCounter,
-    pub(crate) events: EventCounts,
     errors: IntCounterVec,
 }
 
@@ -41,7 +39,6 @@ impl AmqpMetrics {
             unroutable: published.with_label_values(&["unroutable"]),
             refused: published.with_label_values(&["refused"]),
             delivered: metrics.counter("phalanx_amqp_delivered_total", "Messages given to clients."),
-            events: EventCounts::default(),
             errors: metrics.counters(
                 "phalanx_amqp_errors_total",
                 "Channels and connections that the gateway closed.",

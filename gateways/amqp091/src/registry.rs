@@ -13,6 +13,7 @@ use tokio::sync::SetOnce;
 
 use crate::codec::{FieldTable, MethodId};
 use crate::error::{ReplyCode, ReplyError};
+use crate::statistics::{Event, Tally};
 use crate::topology::namespace_of;
 
 type Entries = Arc<Mutex<BTreeMap<u64, Arc<ConnectionEntry>>>>;
@@ -42,6 +43,8 @@ pub(crate) struct ConnectionEntry {
     pub(crate) channel_entries: Mutex<BTreeMap<u16, ChannelEntry>>,
     /// Channels whose oldest publish has waited for long, and one more if the socket is not read for long.
     pub(crate) blocked_count: Mutex<usize>,
+    /// Counts the bytes of its socket, for AMQP 0-9-1.
+    pub(crate) tally: Tally,
     /// Setting it closes the connection.
     pub(crate) failure: SetOnce<(ReplyError, MethodId)>,
 }
@@ -53,7 +56,7 @@ pub(crate) struct ChannelEntry {
     pub(crate) consumers: BTreeMap<String, ConsumerInfo>,
 }
 
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Default)]
 pub(crate) struct ChannelInfo {
     pub(crate) number: u16,
     pub(crate) is_confirming: bool,
@@ -62,6 +65,9 @@ pub(crate) struct ChannelInfo {
     pub(crate) global_prefetch: u16,
     pub(crate) unacked: usize,
     pub(crate) unconfirmed: usize,
+    pub(crate) uncommitted_messages: usize,
+    pub(crate) uncommitted_acks: usize,
+    pub(crate) tally: Option<Arc<Tally>>,
     pub(crate) consumers: Vec<ConsumerInfo>,
 }
 
@@ -80,7 +86,11 @@ pub(crate) struct ConsumerInfo {
 }
 
 /// Lists a connection until it is dropped.
-pub(crate) struct Registration(Entries, u64);
+pub(crate) struct Registration {
+    entries: Entries,
+    id: u64,
+    tally: Arc<Tally>,
+}
 
 impl Registry {
     /// The oldest first.
@@ -96,19 +106,25 @@ impl Registry {
         self.serves_amqp10.load(Ordering::Relaxed)
     }
 
+    pub(crate) fn blocks_publishers(&self) -> bool {
+        self.connections().iter().any(|connection| connection.is_blocked())
+    }
+
     pub(crate) fn next_id(&self) -> u64 {
         self.last_id.fetch_add(1, Ordering::Relaxed) + 1
     }
 
-    pub(crate) fn register(&self, entry: &Arc<ConnectionEntry>) -> Registration {
+    pub(crate) fn register(&self, entry: &Arc<ConnectionEntry>, tally: &Arc<Tally>) -> Registration {
+        tally.add(Event::ConnectionOpened, 1);
         self.connections.lock().insert(entry.id, Arc::clone(entry));
-        Registration(Arc::clone(&self.connections), entry.id)
+        Registration { entries: Arc::clone(&self.connections), id: entry.id, tally: Arc::clone(tally) }
     }
 }
 
 impl Drop for Registration {
     fn drop(&mut self) {
-        self.0.lock().remove(&self.1);
+        self.entries.lock().remove(&self.id);
+        self.tally.add(Event::ConnectionClosed, 1);
     }
 }
 
@@ -157,7 +173,7 @@ impl ConnectionEntry {
     pub(crate) fn channels(&self) -> Vec<ChannelInfo> {
         let describe = |entry: &ChannelEntry| ChannelInfo {
             consumers: entry.consumers.values().cloned().collect(),
-            ..entry.info
+            ..entry.info.clone()
         };
         self.channel_entries.lock().values().map(describe).collect()
     }

@@ -54,9 +54,10 @@ impl ListedConnection {
             channel_max: client.open.channel_max.min(CHANNEL_MAX),
             channel_entries: Default::default(),
             blocked_count: Default::default(),
+            tally: Default::default(),
             failure: Default::default(),
         });
-        Self { _registration: gateway.registry.register(&entry), entry }
+        Self { _registration: gateway.registry.register(&entry, gateway.topology.cluster_tally()), entry }
     }
 }
 

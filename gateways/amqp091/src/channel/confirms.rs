@@ -18,15 +18,17 @@ use super::{BarrierGuard, TICK, precondition_failed};
 use crate::codec::method::{BasicAck, BasicNack, BasicReturn};
 use crate::connection::{BlockedGuard, Charge, Connection};
 use crate::error::{ReplyCode, ReplyError};
-use crate::events::Event;
 use crate::limits::BLOCKED_AFTER;
 use crate::message::AmqpMessage;
+use crate::statistics::{Event, Tally};
 
 const NO_ROUTE: u16 = 312;
 
 pub(super) struct Confirms {
     connection: Arc<Connection>,
     channel: u16,
+    /// The counters of the channel.
+    pub(super) tally: Arc<Tally>,
     pending: VecDeque<PendingRun>,
     /// `None` before `confirm.select`.
     last_sequence: Option<u64>,
@@ -65,12 +67,18 @@ impl Confirms {
         Self {
             connection,
             channel,
+            tally: Arc::default(),
             pending: VecDeque::new(),
             last_sequence: None,
             is_transactional: false,
             waiting_since: Instant::now(),
             blocked: None,
         }
+    }
+
+    pub(super) fn count(&self, event: Event, count: usize) {
+        self.tally.add(event, count);
+        self.connection.session.tallies().add(event, count);
     }
 
     pub(super) fn select(&mut self) {
@@ -159,13 +167,13 @@ impl Confirms {
                 Outcome::Unroutable => {
                     metrics.unroutable.inc();
                     if let Some(messages) = &run.returnable {
-                        self.connection.count(Event::UnroutableReturned, 1);
+                        self.count(Event::UnroutableReturned, 1);
                         // A return has no sequence. Clients match it with the next ack.
                         self.send_ack(ack.take());
                         self.send_return(&messages[end - 1], sequence);
                         continue;
                     }
-                    self.connection.count(Event::UnroutableDropped, 1);
+                    self.count(Event::UnroutableDropped, 1);
                 }
                 refusal => {
                     metrics.refused.inc();
@@ -175,7 +183,7 @@ impl Confirms {
                 }
             }
             if let Some(delivery_tag) = sequence {
-                self.connection.count(Event::Confirmed, alike.len());
+                self.count(Event::Confirmed, alike.len());
                 *ack = Some(BasicAck { delivery_tag, multiple: ack.is_some() || alike.len() > 1 });
             }
         }
@@ -246,7 +254,7 @@ impl Confirms {
             AmqpMessage::from_message(message.to_message(), "");
         let method =
             BasicReturn { reply_code: NO_ROUTE, reply_text: "NO_ROUTE".to_owned(), exchange, routing_key };
-        self.connection.count(Event::Confirmed, sequence.is_some().into());
+        self.count(Event::Confirmed, sequence.is_some().into());
         self.connection.output.send_message(self.channel, method, &properties, &body);
         self.send_ack(sequence.map(|delivery_tag| BasicAck { delivery_tag, multiple: false }));
     }

@@ -23,12 +23,12 @@ use crate::codec::method::{
 };
 use crate::connection::Account;
 use crate::error::{ReplyCode, ReplyError};
-use crate::events::Event;
 use crate::limits::{CONSUMER_ARGUMENTS_BYTES_MAX, CONSUMERS_TOTAL_MAX};
 use crate::message::AmqpMessage;
 use crate::message::frame_limit::fit_into_frame;
 use crate::publish::REPLY_TO;
 use crate::registry::ConsumerInfo;
+use crate::statistics::Event;
 use crate::topology::arguments::from_table;
 use crate::topology::keys::{self, Place};
 use crate::topology::{QueueStatus, RESUME};
@@ -100,7 +100,7 @@ impl Channel {
                 && let Poll::Ready(Some(reply)) = inbox.poll_next(cx)
             {
                 let tag = tag.clone();
-                self.connection.count(Event::ConsumeAutoAck, 1);
+                self.count(Event::ConsumeAutoAck, 1);
                 self.deliver_reply(tag, AmqpMessage::from_message(reply, ""));
             } else if !self.deliver_run() {
                 break;
@@ -211,6 +211,7 @@ impl Channel {
             prefetch: if method.no_ack { 0 } else { self.prefetch },
             timeout: queue.timeout,
             retry: queue.retry,
+            tally: connection.session.tallies().queue(queue.uid),
             auto_deleter: queue.auto_delete.then(|| Arc::clone(connection)),
             state: ConsumerState::Active,
             unacked_count: 0,
@@ -295,11 +296,12 @@ impl Channel {
             self.unacked.push(tag, unacked);
         }
         let count = deliveries.len();
+        let event = if consumer.no_ack { Event::ConsumeAutoAck } else { Event::ConsumeManualAck };
+        consumer.tally.add(event, count);
         self.last_delivery_tag += count as u64;
         self.connection.gateway.metrics.delivered.inc_by(count as u64);
-        self.connection
-            .count(if consumer.no_ack { Event::ConsumeAutoAck } else { Event::ConsumeManualAck }, count);
-        self.connection.count(Event::Redelivered, redelivered.iter().filter(|is_set| **is_set).count());
+        self.count(event, count);
+        self.count(Event::Redelivered, redelivered.iter().filter(|is_set| **is_set).count());
         true
     }
 

@@ -21,6 +21,7 @@ use super::source::DeliverySource;
 use crate::codec::method::BasicConsume;
 use crate::connection::Connection;
 use crate::limits::UNACKED_MAX;
+use crate::statistics::Tally;
 use crate::topology::{DeclaredTimeout, DelayedRetry};
 
 /// What one consumer delivers in a turn, unless a single message is larger.
@@ -63,6 +64,8 @@ pub(super) struct QueueConsumer {
     pub(super) source: DeliverySource,
     pub(super) timeout: Option<DeclaredTimeout>,
     pub(super) retry: Option<DelayedRetry>,
+    /// The counters of its queue.
+    pub(super) tally: Arc<Tally>,
     /// If the queue is deleted with its last consumer: who does that.
     pub(super) auto_deleter: Option<Arc<Connection>>,
     pub(super) state: ConsumerState,

@@ -20,9 +20,9 @@ use super::{Channel, precondition_failed};
 use crate::codec::method::{BasicGet, BasicGetEmpty, BasicGetOk};
 use crate::connection::Connection;
 use crate::error::ReplyError;
-use crate::events::Event;
 use crate::limits::UNACKED_MAX;
 use crate::message::AmqpMessage;
+use crate::statistics::Event;
 
 const LEASE: Duration = Duration::from_secs(60);
 const EXTEND_INTERVAL: Duration = Duration::from_secs(15);
@@ -116,7 +116,7 @@ impl Channel {
         let received = receive(receiver, &self.connection).await;
         let Some((mut delivery, _memory)) = received.map_err(|error| self.refusal(&queue, error))? else {
             session.queues().check_none_reserved(&status).await?;
-            self.connection.count(Event::GetEmpty, 1);
+            self.count_in_queue(status.uid, Event::GetEmpty, 1);
             self.send(BasicGetEmpty::default());
             return Ok(());
         };
@@ -134,8 +134,9 @@ impl Channel {
             source.to_amqp(delivery.take_message(), delivery.sequence(), delivery.attempt(), &queue);
         let delivery_tag = self.next_delivery_tag();
         let redelivered = is_redelivered(delivery.attempt(), delivery.redelivery(), retry_count);
-        self.connection.count(if method.no_ack { Event::GetAutoAck } else { Event::GetManualAck }, 1);
-        self.connection.count(Event::Redelivered, redelivered.into());
+        let event = if method.no_ack { Event::GetAutoAck } else { Event::GetManualAck };
+        self.count_in_queue(status.uid, event, 1);
+        self.count(Event::Redelivered, redelivered.into());
         let answer = BasicGetOk { delivery_tag, redelivered, exchange, routing_key, message_count };
         self.connection.output.send_message(self.number, answer, &properties, &body);
         if method.no_ack {

@@ -36,10 +36,10 @@ use crate::codec::method::{
 use crate::codec::{Method, MethodId};
 use crate::connection::{Charge, Connection};
 use crate::error::{ReplyCode, ReplyError, precondition_failed};
-use crate::events::Event;
 use crate::limits::BODY_BYTES_MAX;
 use crate::publish::ReplyInbox;
 use crate::registry::{ChannelEntry, ChannelInfo};
+use crate::statistics::Event;
 pub(crate) use barrier::Barrier;
 use barrier::BarrierGuard;
 use confirms::Confirms;
@@ -134,7 +134,7 @@ impl Channel {
             _counted: GaugeGuard::new(&connection.gateway.metrics.channels),
             connection,
         };
-        channel.connection.count(Event::ChannelOpened, 1);
+        channel.count(Event::ChannelOpened, 1);
         channel.update_listing();
         channel.send(ChannelOpenOk::default());
         channel
@@ -150,7 +150,7 @@ impl Channel {
         Box::pin(self.return_everything()).await;
         let flushed = self.confirms.flush().await.map_err(|error| (error, BasicPublish::ID));
         self.connection.entry.channel_entries.lock().remove(&self.number);
-        self.connection.count(Event::ChannelClosed, 1);
+        self.count(Event::ChannelClosed, 1);
         let mut owes_close_ok = matches!(served, Ok(ClosedBy::Client));
         if let Err((error, method)) = served.and(flushed) {
             if error.code.closes_connection() {
@@ -340,6 +340,16 @@ impl Channel {
         self.consumers.flush().await;
     }
 
+    fn count(&self, event: Event, count: usize) {
+        self.confirms.count(event, count);
+    }
+
+    /// Counts an event for its queue as well.
+    fn count_in_queue(&self, uid: u64, event: Event, count: usize) {
+        self.count(event, count);
+        self.connection.session.tallies().queue(uid).add(event, count);
+    }
+
     fn send(&self, method: impl Into<Method>) {
         self.connection.output.send(self.number, method);
     }
@@ -363,6 +373,9 @@ impl Channel {
             global_prefetch: self.consumers.shared_prefetch(),
             unacked: self.unacked.len(),
             unconfirmed: self.confirms.pending_count(),
+            uncommitted_messages: self.transaction.as_ref().map_or(0, |open| open.publishes.len()),
+            uncommitted_acks: self.transaction.as_ref().map_or(0, |open| open.settles.len()),
+            tally: Some(Arc::clone(&self.confirms.tally)),
             consumers: Vec::new(),
         };
         info.show_in(&self.listing);

@@ -13,9 +13,9 @@ use crate::codec::method::ConfirmSelectOk;
 use crate::codec::run::PublishView;
 use crate::connection::{Charge, Connection};
 use crate::error::ReplyError;
-use crate::events::Event;
 use crate::message::AmqpMessage;
 use crate::publish::{ENTRY_BYTES, REPLY_TO, ReplyAddress, Target};
+use crate::statistics::Event;
 
 /// A message and where it goes.
 pub(super) struct RoutedMessage {
@@ -105,9 +105,9 @@ impl Channel {
     }
 
     pub(super) fn count_published(&self, messages: usize, copies: usize) {
-        self.connection.count(Event::Received, messages);
-        self.connection.count(Event::ReceivedConfirm, if self.confirms.is_selected() { messages } else { 0 });
-        self.connection.count(Event::Routed, copies);
+        self.count(Event::Received, messages);
+        self.count(Event::ReceivedConfirm, if self.confirms.is_selected() { messages } else { 0 });
+        self.count(Event::Routed, copies);
     }
 
     /// Verifies `user_id`, and fills in the address for a direct reply.

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use super::consumer_set::Credit;
 use super::{Channel, precondition_failed};
 use crate::error::ReplyError;
-use crate::events::Event;
+use crate::statistics::Event;
 use crate::topology::{DeclaredTimeout, DelayedRetry};
 
 /// A delivery that the client holds. The gateway keeps its lease, not its message.
@@ -108,7 +108,7 @@ impl Channel {
     }
 
     fn settle_one(&mut self, tag: u64, unacked: Unacked, disposition: Disposition) {
-        self.connection.count(Event::Acknowledged, (disposition == Disposition::Ack).into());
+        self.count(Event::Acknowledged, (disposition == Disposition::Ack).into());
         match &mut self.transaction {
             Some(transaction) => transaction.settles.push((tag, unacked, disposition)),
             None => self.settle_now(unacked, disposition),

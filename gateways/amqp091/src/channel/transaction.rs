@@ -42,7 +42,7 @@ type SourceQueue = (Arc<str>, Option<u64>);
 
 /// What waits for the next commit.
 pub(super) struct Transaction {
-    publishes: Vec<RoutedMessage>,
+    pub(super) publishes: Vec<RoutedMessage>,
     pub(super) settles: Vec<PendingSettle>,
     account: Arc<Account>,
 }

@@ -22,6 +22,7 @@ use crate::codec::{FieldValue, Frame, Method, MethodId, Payload};
 use crate::error::{ReplyCode, ReplyError};
 use crate::limits::{CHANNELS_TOTAL_MAX, COMMAND_OVERHEAD_BYTES, CONTENT_GRACE};
 use crate::message::DEDUPLICATION_HEADER;
+use crate::statistics::Event;
 
 pub(super) struct Dispatcher {
     connection: Arc<Connection>,
@@ -134,7 +135,7 @@ impl Dispatcher {
             self.received_at = Instant::now();
             self.assembler.count_wait(self.received_at - since)?;
             match read {
-                Ok(filled) => return filled,
+                Ok(filled) => return filled.map(|bytes| self.connection.count_bytes(Event::ByteRead, bytes)),
                 Err(_) => silence_left -= wait,
             }
         }

@@ -82,6 +82,7 @@ pub(super) async fn open(
         channel_max: tuned.channel_max,
         channel_entries: Default::default(),
         blocked_count: Default::default(),
+        tally: Default::default(),
         failure: Default::default(),
     });
     let sender = session.sender();

@@ -43,8 +43,8 @@ impl Input {
         self.buffer.advance(bytes);
     }
 
-    /// Waits for more bytes.
-    pub(super) async fn fill(&mut self) -> Result<(), ConnectionEnd> {
+    /// Waits for more bytes, and returns how many have come.
+    pub(super) async fn fill(&mut self) -> Result<usize, ConnectionEnd> {
         if self.buffer.is_empty() && self.buffer.try_reclaim(8 * self.read_bytes) {
             self.buffer = BytesMut::new();
         }
@@ -53,7 +53,7 @@ impl Input {
             Ok(0) => Err(ConnectionEnd::Lost("the client closed the socket".to_owned())),
             Ok(count) => {
                 self.read_bytes = (2 * count).max(self.read_bytes / 2).clamp(READ_BYTES_MIN, READ_BYTES_MAX);
-                Ok(())
+                Ok(count)
             }
             Err(error) => Err(error.into()),
         }
@@ -64,7 +64,7 @@ impl Input {
         let read = async {
             loop {
                 match self.next_frame()?.map(|(frame, _)| frame) {
-                    None => self.fill().await?,
+                    None => _ = self.fill().await?,
                     Some(Frame { channel: 0, payload: Payload::Method(method) }) => return Ok(method),
                     Some(Frame { payload: Payload::Heartbeat, .. }) => {}
                     Some(_) => {

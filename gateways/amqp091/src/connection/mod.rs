@@ -33,10 +33,10 @@ use crate::codec::method::{
 };
 use crate::codec::{self, FieldTable, Method, MethodId};
 use crate::error::{ReplyCode, ReplyError};
-use crate::events::Event;
 use crate::gateway::GatewayState;
 use crate::limits::{CLEANUP_TIMEOUT, CLOSE_TIMEOUT};
 use crate::registry::ConnectionEntry;
+use crate::statistics::Event;
 use crate::topology::Session;
 use dispatch::Dispatcher;
 use input::Input;
@@ -115,8 +115,9 @@ impl Connection {
         has_capability(&self.entry.client_properties, name)
     }
 
-    pub(crate) fn count(&self, event: Event, count: usize) {
-        self.gateway.metrics.events.add(event, count);
+    fn count_bytes(&self, event: Event, bytes: usize) {
+        self.entry.tally.add(event, bytes);
+        self.session.tallies().add(event, bytes);
     }
 
     pub(crate) fn block(self: &Arc<Self>) -> BlockedGuard {
@@ -147,9 +148,8 @@ impl Connection {
         input: &mut Input,
         socket: &mut (impl AsyncWrite + Unpin),
     ) -> ConnectionEnd {
-        let _listed = self.gateway.registry.register(&self.entry);
+        let _listed = self.gateway.registry.register(&self.entry, self.gateway.topology.cluster_tally());
         let _counted = GaugeGuard::new(&self.gateway.metrics.connections);
-        self.count(Event::ConnectionOpened, 1);
         self.output.send(0, ConnectionOpenOk::default());
         let mut dispatcher = Dispatcher::new(Arc::clone(&self));
         let serve = async {
@@ -161,12 +161,12 @@ impl Connection {
                 Err(end) = dispatcher.read(input) => end,
             };
             Box::pin(self.finish(dispatcher, &end)).await;
-            self.count(Event::ConnectionClosed, 1);
             end
         };
         let write = async {
+            let count = |bytes| self.count_bytes(Event::ByteWritten, bytes);
             tokio::select! {
-                _ = self.output.write_to(socket, self.heartbeat()) => self.output.close(None),
+                _ = self.output.write_to(socket, self.heartbeat(), count) => self.output.close(None),
                 () = self.output.closed().then(|()| tokio::time::sleep(CLOSE_TIMEOUT)) => {}
             }
         };

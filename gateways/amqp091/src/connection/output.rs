@@ -147,6 +147,7 @@ impl Output {
         &self,
         socket: &mut (impl AsyncWrite + Unpin),
         heartbeat: Option<Duration>,
+        count_written: impl Fn(usize),
     ) -> io::Result<()> {
         let pool = self.state.lock().memory.pool().clone();
         let idle_max = heartbeat.map_or(Duration::MAX, |interval| interval / 2);
@@ -163,6 +164,7 @@ impl Output {
             };
             self.emptied.notify_waiters();
             write_paced(socket, &bytes, &pool).await?;
+            count_written(bytes.len());
             if is_last {
                 return Ok(());
             }

@@ -9,6 +9,7 @@ use parking_lot::Mutex;
 use phalanx_client::{AccessAction, Admin};
 use phalanx_gateway::http::credentials;
 use phalanx_gateway::{Caller, LoginError, LoginOrigin, Reservation, Resource};
+use tokio::sync::Semaphore;
 
 use super::ManagementApi;
 use super::fields::{Fields, count_values};
@@ -27,6 +28,7 @@ const JSON_VALUE_BYTES: usize = 256;
 pub(super) struct Call<'a> {
     pub(super) gateway: &'a AmqpGateway,
     pub(super) rates: &'a Rates,
+    pub(super) questions: &'a Semaphore,
     pub(super) caller: Caller,
     /// The tags of an imported user: see [`LoggedIn::imported_tags`].
     pub(super) imported_tags: Option<Vec<String>>,
@@ -57,6 +59,7 @@ impl<'a> Call<'a> {
         Ok(Self {
             gateway: &api.gateway,
             rates: &api.rates,
+            questions: &api.questions,
             caller,
             imported_tags,
             method,
@@ -67,10 +70,13 @@ impl<'a> Call<'a> {
         })
     }
 
-    /// Tells the client of a part of its request that has no effect, but that earlier releases accepted.
+    /// Tells the client what the response lacks, or which part of its request has no effect.
     pub(super) fn warn(&self, text: &'static str) {
-        if let Ok(value) = HeaderValue::from_str(&format!("299 phalanx {text:?}")) {
-            self.warnings.lock().push(value);
+        let mut warnings = self.warnings.lock();
+        if let Ok(value) = HeaderValue::from_str(&format!("299 phalanx {text:?}"))
+            && !warnings.contains(&value)
+        {
+            warnings.push(value);
         }
     }
 

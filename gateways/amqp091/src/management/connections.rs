@@ -1,25 +1,22 @@
-//! `/api/connections`, `/api/channels` and `/api/consumers`: they list only what is on the responding node.
+//! `/api/connections`, `/api/channels` and `/api/consumers`, for the whole cluster.
 
-use std::collections::{BTreeSet, HashMap};
-use std::net::SocketAddr;
-use std::sync::Arc;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use http::StatusCode;
-use phalanx_client::{AccessAction, Client, Id, QueueInfo};
+use phalanx_client::{AccessAction, Client, QueueInfo};
 use serde_json::{Value, json};
 
 use super::call::Call;
 use super::fields::merged;
+use super::listed::{Filter, Items, Listed};
+use super::peers::{self, Gaps, Question};
 use super::reply::{ApiError, Reply, Result};
-use crate::registry::ConnectionEntry;
-use crate::topology::{PARALLEL_CALLS, arguments, namespace_of};
+use crate::topology::{PARALLEL_CALLS, namespace_of};
 
-/// Listed for a consumer without a timeout, because tools expect a number.
-const NO_TIMEOUT: Duration = Duration::from_secs(12 * 3_600);
-
-/// How long a list waits for the cluster. Operators need it most in an outage, and the node knows the rest.
+/// How long a list waits for a shard or the catalog. Operators need it most in an outage, and the gateways
+/// know the rest.
 const CLUSTER_WAIT: Duration = Duration::from_secs(2);
 
 const UNKNOWN: &str = "unknown";
@@ -27,56 +24,132 @@ const UP: &str = "up";
 const SINGLE_ACTIVE: &str = "single_active";
 const WAITING: &str = "waiting";
 
-/// The `activity_status` of the consumers of single-active queues. Only the cluster knows it.
-type Activities = HashMap<Id, &'static str>;
+/// The `activity_status` of the consumers of single-active queues, by their ids. Only the cluster knows it.
+type Activities = HashMap<String, &'static str>;
 
 pub(super) async fn answer(call: &Call<'_>, path: &[&str]) -> Result<Reply> {
-    let mut found = visible(call);
-    found.retain(|connection| match *path {
-        ["connections", "username", user] => connection.user == user,
-        ["connections", name, ..] => connection.name == name,
-        ["vhosts" | "consumers", host, ..] => connection.vhost == host,
-        _ => true,
-    });
+    let mut filter = visible(call);
     match *path {
-        ["connections", "username", _] => {}
-        ["connections", _, ..] if found.is_empty() => return Err(ApiError::not_found()),
-        ["vhosts" | "consumers", host, ..] if found.is_empty() => require_host(call, host).await?,
+        ["connections", "username", user] => filter.user = Some(user.to_owned()),
+        ["connections", name, ..] => filter.connection = Some(name.to_owned()),
+        ["channels", name] => {
+            let (connection, number) = split_channel_name(name).ok_or_else(ApiError::not_found)?;
+            filter.connection = Some(connection.to_owned());
+            filter.channel = Some(number);
+        }
+        ["vhosts" | "consumers", host, ..] => {
+            require_host(call, host).await?;
+            filter.vhost = Some(host.to_owned());
+        }
         _ => {}
     }
-    if call.method == "GET" && matches!(path, ["consumers"] | ["consumers", _]) {
-        let activities = read_activities(call, &found).await.ok();
-        return Ok(Reply::list(found.iter().flat_map(|one| consumers(call, one, None, activities.as_ref()))));
-    }
-    let connections = found.iter().map(|connection| describe(call, connection));
-    let channels = found.iter().flat_map(|connection| channels(call, connection));
+    let all =
+        async |items| Ok(Reply::list(list(call, items, &filter).await?.into_iter().map(|one| one.members)));
     match (call.method, path) {
         ("GET", ["connections"] | ["connections", "username", _] | ["vhosts", _, "connections"]) => {
-            Ok(Reply::list(connections))
+            all(Items::Connections).await
         }
-        ("GET", ["connections", _]) => Reply::first(connections),
-        ("GET", ["channels"] | [_, _, "channels"]) => Ok(Reply::list(channels)),
-        ("GET", ["channels", name]) => Reply::first(channels.filter(|channel| channel["name"] == *name)),
-        ("DELETE", ["connections", _] | ["connections", "username", _]) => close(call, &found),
+        ("GET", ["connections", _]) => find(call, Items::Connections, &filter).await.map(Reply::Json),
+        ("GET", ["connections", _, "channels"]) => {
+            find(call, Items::Connections, &filter).await?;
+            let (channels, gaps) = collect(call, Items::Channels, &filter).await;
+            if channels.is_empty() {
+                gaps.require_no_silence_for(call)?;
+            }
+            Ok(Reply::list(channels.into_iter().map(|one| one.members)))
+        }
+        ("GET", ["channels"] | ["vhosts", _, "channels"]) => all(Items::Channels).await,
+        ("GET", ["channels", _]) => {
+            let mut channel = find(call, Items::Channels, &filter).await?;
+            let (consumers, _) = collect(call, Items::Consumers, &filter).await;
+            channel["consumer_details"] = with_activities(call, consumers).await;
+            Ok(Reply::Json(channel))
+        }
+        ("GET", ["consumers"] | ["consumers", _]) => {
+            Ok(Reply::Json(with_activities(call, list(call, Items::Consumers, &filter).await?).await))
+        }
+        ("DELETE", ["connections", _] | ["connections", "username", _]) => close(call, filter).await,
         _ => Err(ApiError::unsupported()),
     }
 }
 
 /// Whoever may not observe the cluster sees only their own connections.
-pub(super) fn visible(call: &Call<'_>) -> Vec<Arc<ConnectionEntry>> {
-    let mut connections = call.gateway.registry().connections();
-    if !call.has_cluster_right(AccessAction::Observe) {
-        connections.retain(|connection| connection.user == call.caller.user);
-    }
-    connections
+pub(super) fn visible(call: &Call<'_>) -> Filter {
+    let only_user = (!call.has_cluster_right(AccessAction::Observe)).then(|| call.caller.user.clone());
+    Filter { only_user, ..Filter::default() }
 }
 
-pub(super) fn consumers_of(call: &Call<'_>, host: &str, info: &QueueInfo) -> Value {
+/// The `consumer_details` of a queue.
+pub(super) async fn consumers_of(call: &Call<'_>, host: &str, info: &QueueInfo) -> Result<Vec<Value>> {
+    let filter =
+        Filter { vhost: Some(host.to_owned()), queue: Some(info.queue.name.clone()), ..visible(call) };
+    let (consumers, gaps) = collect(call, Items::Consumers, &filter).await;
+    // No node can be hiding a consumer if the queue has no more than these.
+    if consumers.len() < info.consumers.len() {
+        gaps.require_running_nodes(call).await?;
+    }
     let activities = activities_in(info);
-    let connections = visible(call).into_iter().filter(|connection| connection.vhost == host);
-    connections
-        .flat_map(|connection| consumers(call, &connection, Some(&info.queue.name), Some(&activities)))
-        .collect()
+    Ok(consumers.into_iter().map(|consumer| with_activity(consumer, Some(&activities))).collect())
+}
+
+/// The `consumer_tag` of the active consumer among the `consumer_details` of a single-active queue.
+pub(super) fn single_active_tag(consumers: &[Value]) -> Option<&Value> {
+    consumers.iter().find(|one| one["activity_status"] == SINGLE_ACTIVE).map(|one| &one["consumer_tag"])
+}
+
+fn split_channel_name(name: &str) -> Option<(&str, u16)> {
+    let (connection, number) = name.strip_suffix(')')?.rsplit_once(" (")?;
+    Some((connection, number.parse().ok()?))
+}
+
+/// Reads all pages from all gateways that answer.
+async fn collect(call: &Call<'_>, items: Items, filter: &Filter) -> (Vec<Listed>, Gaps) {
+    let mut by_node: BTreeMap<u64, Vec<Listed>> = BTreeMap::new();
+    let mut all_gaps = Gaps::default();
+    let mut after = None;
+    while after.as_ref().is_none_or(|positions: &BTreeMap<u64, u64>| !positions.is_empty()) {
+        let (answers, gaps) =
+            peers::ask(call, &Question::List { items, filter: filter.clone(), after }).await;
+        all_gaps.add(gaps);
+        after = Some(answers.iter().filter_map(|answer| Some((answer.gateway, answer.next?))).collect());
+        for answer in answers {
+            by_node.entry(answer.node).or_default().extend(answer.items);
+        }
+    }
+    (by_node.into_values().flatten().collect(), all_gaps)
+}
+
+async fn list(call: &Call<'_>, items: Items, filter: &Filter) -> Result<Vec<Listed>> {
+    let (found, gaps) = collect(call, items, filter).await;
+    gaps.require_no_silence_for(call).map(|()| found)
+}
+
+/// An item is missing only if no node may have it.
+async fn find(call: &Call<'_>, items: Items, filter: &Filter) -> Result<Value> {
+    let (mut found, gaps) = collect(call, items, filter).await;
+    match found.pop() {
+        Some(item) => Ok(item.members),
+        None => gaps.require_no_silence_for(call).and(Err(ApiError::not_found())),
+    }
+}
+
+async fn close(call: &Call<'_>, mut filter: Filter) -> Result<Reply> {
+    if filter.only_user.is_none() && !call.has_cluster_right(AccessAction::Manage) {
+        let (found, _) = collect(call, Items::Connections, &filter).await;
+        if found.iter().any(|connection| connection.members["user"] != call.caller.user) {
+            return Err(ApiError::new(StatusCode::UNAUTHORIZED, "Not administrator user"));
+        }
+        filter.only_user = Some(call.caller.user.clone());
+    }
+    let is_named = filter.connection.is_some();
+    let reason = call.request.headers().get("x-reason").and_then(|reason| reason.to_str().ok());
+    let reason = reason.unwrap_or("Closed via management plugin").to_owned();
+    let (answers, gaps) = peers::ask(call, &Question::Close { filter, reason }).await;
+    if is_named && answers.iter().any(|answer| answer.connection_count > 0) {
+        return Ok(Reply::NoContent);
+    }
+    gaps.require_none()?;
+    if is_named { Err(ApiError::not_found()) } else { Ok(Reply::NoContent) }
 }
 
 /// Fails only for a virtual host that is known to be missing.
@@ -87,16 +160,22 @@ async fn require_host(call: &Call<'_>, host: &str) -> Result<()> {
     }
 }
 
-async fn read_activities(call: &Call<'_>, connections: &[Arc<ConnectionEntry>]) -> Result<Activities> {
-    let mut queues = BTreeSet::new();
-    for connection in connections {
-        for queue in connection.consumed_queues() {
-            queues.insert((connection.vhost.clone(), queue));
-        }
-    }
+async fn with_activities(call: &Call<'_>, consumers: Vec<Listed>) -> Value {
+    let queue_of = |consumer: &Listed| {
+        let text = |member: &str| Some(consumer.members["queue"][member].as_str()?.to_owned());
+        text("vhost").zip(text("name"))
+    };
+    let queues: BTreeSet<_> = consumers.iter().filter_map(queue_of).collect();
     let client = call.gateway.callers().own();
     let reads = stream::iter(queues).map(|(host, queue)| read_activities_of(&client, host, queue));
-    reads.buffer_unordered(PARALLEL_CALLS).try_concat().await
+    let activities = reads.buffer_unordered(PARALLEL_CALLS).try_concat().await.ok();
+    consumers.into_iter().map(|consumer| with_activity(consumer, activities.as_ref())).collect()
+}
+
+fn with_activity(consumer: Listed, activities: Option<&Activities>) -> Value {
+    let of_queue = |known: &Activities| known.get(consumer.consumer_id.as_ref()?).copied();
+    let status = activities.map_or(UNKNOWN, |known| of_queue(known).unwrap_or(UP));
+    merged(consumer.members, json!({ "active": status != WAITING, "activity_status": status }))
 }
 
 async fn read_activities_of(client: &Client, host: String, queue: String) -> Result<Activities> {
@@ -113,112 +192,8 @@ fn activities_in(info: &QueueInfo) -> Activities {
         return Activities::new();
     }
     let status = |stands_by| if stands_by { WAITING } else { SINGLE_ACTIVE };
-    info.consumers.iter().filter_map(|one| Some((one.consumer_id?, status(one.stands_by)))).collect()
-}
-
-fn close(call: &Call<'_>, connections: &[Arc<ConnectionEntry>]) -> Result<Reply> {
-    let are_own = connections.iter().all(|connection| connection.user == call.caller.user);
-    if !are_own && !call.has_cluster_right(AccessAction::Manage) {
-        return Err(ApiError::new(StatusCode::UNAUTHORIZED, "Not administrator user"));
-    }
-    let reason = call.request.headers().get("x-reason").and_then(|reason| reason.to_str().ok());
-    for connection in connections {
-        connection.close(reason.unwrap_or("Closed via management plugin"));
-    }
-    Ok(Reply::NoContent)
-}
-
-/// The clients for Go and .NET cannot read a port that is `null`.
-fn host_and_port(address: Option<SocketAddr>) -> (String, u16) {
-    address.map_or_else(
-        || ("unknown".to_owned(), 0),
-        |address| (address.ip().to_canonical().to_string(), address.port()),
-    )
-}
-
-/// The members that connections, channels and consumers share.
-fn origin(call: &Call<'_>, connection: &ConnectionEntry) -> Value {
-    let (host, port) = host_and_port(connection.peer.address);
-    json!({
-        "name": connection.name, "node": call.node_name(), "user": connection.user, "vhost": connection.vhost,
-        "peer_host": host,
-        "peer_port": port,
-    })
-}
-
-fn channel_origin(call: &Call<'_>, connection: &ConnectionEntry, number: u16) -> Value {
-    let name = format!("{} ({number})", connection.name);
-    merged(
-        origin(call, connection),
-        json!({ "name": name, "number": number, "connection_name": connection.name }),
-    )
-}
-
-fn describe(call: &Call<'_>, connection: &ConnectionEntry) -> Value {
-    let properties = arguments::from_table(&connection.client_properties);
-    let connected_ms = phalanx_client::unix_ms(connection.connected_at);
-    let (host, port) = host_and_port(connection.peer.local_address);
-    let details = json!({
-        "type": "network",
-        "protocol": if connection.is_amqp10() { "AMQP 1-0" } else { "AMQP 0-9-1" },
-        "container_id": connection.container_id,
-        "host": host,
-        "port": port,
-        "ssl": connection.peer.is_tls,
-        "state": if connection.is_blocked() { "blocked" } else { "running" },
-        "auth_mechanism": connection.mechanism,
-        "connected_at": connected_ms,
-        "channels": connection.channel_count(),
-        "channel_max": connection.channel_max,
-        "frame_max": connection.frame_max,
-        "timeout": connection.heartbeat_secs,
-        "user_provided_name": properties.get("connection_name"),
-        "client_properties": properties,
-    });
-    merged(origin(call, connection), details)
-}
-
-fn channels(call: &Call<'_>, connection: &ConnectionEntry) -> Vec<Value> {
-    if connection.is_amqp10() {
-        return Vec::new();
-    }
-    let channels = connection.channels().into_iter().map(|channel| {
-        let details = json!({
-            "state": "running", "confirm": channel.is_confirming, "transactional": channel.is_transactional,
-            "prefetch_count": channel.prefetch, "global_prefetch_count": channel.global_prefetch,
-            "messages_unacknowledged": channel.unacked, "messages_unconfirmed": channel.unconfirmed,
-            "consumer_count": channel.consumers.len(), "connection_details": origin(call, connection),
-        });
-        merged(channel_origin(call, connection, channel.number), details)
-    });
-    channels.collect()
-}
-
-fn consumers(
-    call: &Call<'_>,
-    connection: &ConnectionEntry,
-    queue: Option<&str>,
-    activities: Option<&Activities>,
-) -> Vec<Value> {
-    let mut items = Vec::new();
-    for channel in connection.channels() {
-        let consumers =
-            channel.consumers.iter().filter(|consumer| queue.is_none_or(|queue| *queue == *consumer.queue));
-        items.extend(consumers.map(|consumer| {
-            let timeout = consumer.timeout.unwrap_or(NO_TIMEOUT);
-            let status = activities
-                .map_or(UNKNOWN, |known| consumer.id.and_then(|id| known.get(&id).copied()).unwrap_or(UP));
-            json!({
-                "consumer_tag": *consumer.tag, "ack_required": !consumer.no_ack,
-                "active": status != WAITING,
-                "activity_status": status,
-                "consumer_timeout": timeout.as_millis() as u64,
-                "exclusive": consumer.exclusive, "prefetch_count": consumer.prefetch,
-                "arguments": arguments::from_table(&consumer.arguments),
-                "queue": { "name": *consumer.queue, "vhost": connection.vhost },
-                "channel_details": channel_origin(call, connection, channel.number),
-            })
-        }));
-    }
-    items
+    info.consumers
+        .iter()
+        .filter_map(|one| Some((one.consumer_id?.to_string(), status(one.stands_by))))
+        .collect()
 }

@@ -4,8 +4,9 @@ use serde_json::{Value, json};
 
 use super::call::Call;
 use super::fields::{Fields, merged};
-use super::rates::{INTERVAL_MIN, with_rate};
+use super::figures;
 use super::reply::{ApiError, Reply, Result};
+use crate::statistics::Subject;
 use crate::topology::records::Exchange;
 use crate::topology::{ExchangeDeclaration, PolicyTarget, Session, without_line_ends};
 
@@ -13,16 +14,15 @@ pub(super) async fn answer(call: &Call<'_>, path: &[&str]) -> Result<Reply> {
     let sessions = call.sessions(path.first()).await?;
     match (call.method, path, sessions.as_slice()) {
         ("GET", [] | [_], _) => {
-            let mut items = Vec::new();
+            let mut exchanges = Vec::new();
             for session in &sessions {
-                items.extend(
-                    session.exchanges().list().await?.iter().map(|exchange| describe(session, exchange)),
-                );
+                exchanges.extend(session.exchanges().list().await?.into_iter().map(|one| (session, one)));
             }
-            Ok(Reply::list(items))
+            Ok(Reply::list(describe_all(call, &exchanges).await))
         }
         ("GET", [_, name], [session]) => {
-            Ok(Reply::Json(describe(session, &session.exchanges().get(name_in_path(name)).await?)))
+            let exchange = session.exchanges().get(name_in_path(name)).await?;
+            Reply::first(describe_all(call, &[(session, exchange)]).await)
         }
         ("PUT", [_, name], [session]) => {
             let name = &without_line_ends(name);
@@ -61,9 +61,16 @@ pub(super) fn definition(session: &Session, exchange: &Exchange) -> Value {
     merged(json!(Exchange { is_redeclared: false, ..exchange.clone() }), json!({ "vhost": session.vhost() }))
 }
 
-fn describe(session: &Session, exchange: &Exchange) -> Value {
-    let policy = session.policies().name_for(&exchange.name, PolicyTarget::Exchange, false);
-    let traffic = session.exchanges().traffic(&exchange.name, INTERVAL_MIN);
-    let stats: Value = ["publish_in", "publish_out"].into_iter().zip(traffic).flat_map(with_rate).collect();
-    merged(definition(session, exchange), json!({ "policy": policy, "message_stats": stats }))
+async fn describe_all(call: &Call<'_>, exchanges: &[(&Session, Exchange)]) -> Vec<Value> {
+    let mut subjects = Vec::new();
+    for (session, exchange) in exchanges {
+        subjects.push(Subject::Exchange { host: session.vhost().to_owned(), name: exchange.name.clone() });
+    }
+    let counted = figures::read(call, &subjects).await;
+    let described = exchanges.iter().zip(counted).map(|((session, exchange), counted)| {
+        let policy = session.policies().name_for(&exchange.name, PolicyTarget::Exchange, false);
+        let state = json!({ "policy": policy, "message_stats": figures::routing(&counted) });
+        merged(definition(session, exchange), state)
+    });
+    described.collect()
 }

@@ -67,10 +67,6 @@ pub(super) async fn answer(call: &Call<'_>, path: &[&str]) -> Result<Reply> {
     }
 }
 
-pub(super) fn blocks_publishers(call: &Call<'_>) -> bool {
-    call.gateway.registry().connections().iter().any(|connection| connection.is_blocked())
-}
-
 async fn check(call: &Call<'_>, path: &[&str]) -> Result<Reply> {
     let settings = call.gateway.settings();
     let connections = call.gateway.registry().connections();
@@ -112,7 +108,10 @@ async fn check(call: &Call<'_>, path: &[&str]) -> Result<Reply> {
 async fn alarms(call: &Call<'_>) -> Result<Reply> {
     Ok(match status(call).await?.groups.iter().find(|group| group.leader_node.is_none()) {
         Some(group) => failed(&format!("Raft group {} has no leader", group.group), json!({})),
-        None => verdict(!blocks_publishers(call), "publishers are blocked for want of memory or disk"),
+        None => verdict(
+            !call.gateway.registry().blocks_publishers(),
+            "publishers are blocked for want of memory or disk",
+        ),
     })
 }
 

@@ -9,7 +9,9 @@ use super::call::Call;
 use super::fields::{Fields, merged};
 use super::reply::{ApiError, Reply, Result};
 use super::users::Users;
-use super::{permissions, queues};
+use super::{figures, permissions, queues};
+use crate::config::node_name;
+use crate::statistics::Subject;
 use crate::topology::records::HostSettings;
 use crate::topology::{Session, Topology};
 use crate::users::WrittenPermission;
@@ -125,14 +127,25 @@ pub(super) fn definition(call: &Call<'_>, session: &Session) -> Value {
 }
 
 async fn describe(call: &Call<'_>, host: Option<&&str>) -> Result<Vec<Value>> {
+    let sessions = call.sessions(host).await?;
+    let subjects: Vec<_> = sessions.iter().map(|session| Subject::Host(session.vhost().to_owned())).collect();
+    let counted = figures::read(call, &subjects).await;
+    let nodes = call.gateway.callers().own().admin().status().await?.nodes;
+    let states =
+        nodes.iter().map(|node| (node_name(node.node), if node.reachable { "running" } else { "nodedown" }));
+    let cluster_state: Value = states.collect();
     let mut items = Vec::new();
-    for session in call.sessions(host).await? {
-        let figures = call.rates.figures(&queues::read_all(&session).await?);
+    for (session, counted) in sessions.iter().zip(counted) {
+        let depths = call.rates.figures(&queues::read_all(session).await?).depths();
         let state = json!({
-            "tracing": false, "cluster_state": { call.node_name(): "running" },
-            "message_stats": figures.message_stats(),
+            "tracing": false,
+            PROTECTED: call.gateway.topology().is_protected(session.vhost()),
+            "cluster_state": cluster_state,
+            "message_stats": figures::message_stats(&counted),
         });
-        items.push(merged(merged(definition(call, &session), state), figures.depths()));
+        items.push(
+            [state, depths, figures::bytes(&counted)].into_iter().fold(definition(call, session), merged),
+        );
     }
     Ok(items)
 }

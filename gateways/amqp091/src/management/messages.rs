@@ -5,7 +5,7 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use phalanx_client::{Delivery, Error, Settlement};
+use phalanx_client::{Delivery, Error, Message, Settlement};
 use phalanx_gateway::RESERVED_PREFIX;
 use phalanx_gateway::publish::{Publisher, SendRequest};
 use phalanx_gateway_amqp10_kit::rabbitmq::retries;
@@ -19,6 +19,7 @@ use super::reply::{ApiError, Reply, Result};
 use crate::codec::{Properties, SHORT_STRING_BYTES_MAX, routing_key};
 use crate::message::AmqpMessage;
 use crate::publish::Target;
+use crate::statistics::Event;
 use crate::topology::{Session, arguments};
 
 /// Most messages in one response.
@@ -55,6 +56,11 @@ pub(crate) async fn publish(
 ) -> Result<bool> {
     let targets = Target::find_all(session, &mut message, Instant::now()).await?;
     let message = message.into_stored(session.features())?;
+    // RabbitMQ publishes it as a mandatory message, on a channel with confirms.
+    let tallies = session.tallies();
+    tallies.add(Event::Received, 1);
+    tallies.add(Event::ReceivedConfirm, 1);
+    tallies.add(Event::Routed, targets.len());
     let mut is_routed = false;
     let mut refusal = None;
     for target in targets {
@@ -87,7 +93,12 @@ pub(crate) async fn publish(
             Err(error) => return Err(error.into()),
         }
     }
-    refusal.map_or(Ok(is_routed), |message| Err(Error::Invalid { message }.into()))
+    if let Some(message) = refusal {
+        return Err(Error::Invalid { message }.into());
+    }
+    tallies.add(Event::Confirmed, 1);
+    tallies.add(Event::UnroutableReturned, (!is_routed).into());
+    Ok(is_routed)
 }
 
 async fn get(call: &Call<'_>, session: &Session, queue: &str) -> Result<Reply> {
@@ -131,6 +142,8 @@ async fn get(call: &Call<'_>, session: &Session, queue: &str) -> Result<Reply> {
         futures::future::join_all(deliveries.into_iter().map(Delivery::release)).await;
         return Err(error);
     }
+    let is_acked = fields.text("ackmode")?.map_or(settle.is_some(), |mode| mode == "ack_requeue_false");
+    count_gets(session, status.uid, is_acked, &found, count);
     let reply = Reply::list(found.into_iter().zip(1..).map(|((message, is_redelivered), taken)| {
         let is_redelivered = is_redelivered || retries::count(&message) > 0;
         let message = AmqpMessage::from_message(message, queue);
@@ -155,6 +168,17 @@ async fn get(call: &Call<'_>, session: &Session, queue: &str) -> Result<Reply> {
     // The caller gets the messages in any case: some may be acknowledged even if others are not.
     futures::future::join_all(deliveries.into_iter().map(finish)).await;
     Ok(reply)
+}
+
+/// RabbitMQ repeats `basic.get` until it has the `wanted` count, or the queue is empty.
+fn count_gets(session: &Session, uid: u64, is_acked: bool, found: &[(Message, bool)], wanted: u32) {
+    let tallies = session.tallies();
+    let event = if is_acked { Event::GetAutoAck } else { Event::GetManualAck };
+    for (event, count) in [(event, found.len()), (Event::GetEmpty, (found.len() < wanted as usize).into())] {
+        tallies.add(event, count);
+        tallies.queue(uid).add(event, count);
+    }
+    tallies.add(Event::Redelivered, found.iter().filter(|(_, is_redelivered)| *is_redelivered).count());
 }
 
 fn read_message(exchange: &str, fields: &Fields) -> Result<AmqpMessage> {

@@ -14,12 +14,16 @@ mod console;
 mod definitions;
 mod exchanges;
 pub(crate) mod fields;
+mod figures;
 mod form;
 mod health;
 pub(crate) mod hosts;
+mod listed;
 mod listing;
 pub(crate) mod messages;
+mod nodes;
 mod parameters;
+mod peers;
 mod permissions;
 pub(crate) mod policies;
 mod prometheus;
@@ -54,6 +58,8 @@ const LIMITS: HttpLimits = HttpLimits { connections: 1_024, body_bytes: 24 << 20
 struct ManagementApi {
     gateway: AmqpGateway,
     rates: Rates,
+    /// Turns to ask the other gateways.
+    questions: Semaphore,
     /// Memory for parsed requests and for responses.
     memory: MemoryPool,
 }
@@ -65,7 +71,7 @@ impl AmqpGateway {
         let server =
             HttpServer::new(guard, LIMITS, &self.settings().memory, shutdown.clone()).with_slow_readers();
         let memory = server.response_memory().clone();
-        let api = Arc::new(ManagementApi { gateway: self, rates: Rates::default(), memory });
+        let api = Arc::new(ManagementApi::new(self, memory));
         let service = move |request| {
             let api = Arc::clone(&api);
             async move { api.serve(request).await }
@@ -90,6 +96,10 @@ impl AmqpGateway {
 }
 
 impl ManagementApi {
+    fn new(gateway: AmqpGateway, memory: MemoryPool) -> Self {
+        Self { gateway, rates: Rates::default(), questions: Semaphore::new(peers::QUESTIONS_MAX), memory }
+    }
+
     async fn serve(&self, request: Request<Bytes>) -> Response<ResponseBody> {
         if request.method() != "POST" {
             return self.respond(request).await.map(ResponseBody::from);
@@ -153,6 +163,7 @@ impl ManagementApi {
             ["vhosts" | "users", _, "topic-permissions"] => absent::answer(&call, &path).await,
             ["global-parameters", rest @ ..] => parameters::answer(&call, rest).await,
             ["cluster-name"] => parameters::answer_cluster_name(&call).await,
+            ["nodes", rest @ ..] => nodes::answer(&call, rest).await,
             ["users", rest @ ..] => users::answer(&call, rest).await,
             ["vhosts", rest @ ..] => hosts::answer(&call, rest).await,
             _ => cluster::answer(&call, &path).await,

@@ -9,10 +9,12 @@ use http::StatusCode;
 use phalanx_client::{AccessAction, ClusterStatus, QueueOrder, QueueStats, QueueStatsQuery};
 
 use super::call::Call;
-use super::health::blocks_publishers;
 use super::reply::{ApiError, Reply, Result};
+use crate::statistics::Event;
 use crate::topology::is_client_queue;
 
+/// The labels of the metrics whose names begin with `global_`.
+const PROTOCOL: &str = r#"{protocol="amqp091"}"#;
 /// Queues of one call to the cluster.
 const PAGE_QUEUES_MAX: u32 = 1_000;
 
@@ -25,6 +27,59 @@ const QUEUE_METRICS: [QueueMetric; 5] = [
     ("queue_messages_unacked", "queue_coarse_metrics", |queue| queue.in_flight),
     ("queue_consumers", "queue_consumer_count", |queue| queue.consumers.into()),
     ("queue_messages_bytes", "queue_metrics", |queue| queue.bytes),
+];
+
+/// The counters of a gateway. The names lack the suffix `_total`.
+const COUNTERS: [(&str, &[Event]); 23] = [
+    ("connections_opened", &[Event::ConnectionOpened]),
+    ("connections_closed", &[Event::ConnectionClosed]),
+    ("channels_opened", &[Event::ChannelOpened]),
+    ("channels_closed", &[Event::ChannelClosed]),
+    ("queues_declared", &[Event::QueueDeclared]),
+    ("queues_created", &[Event::QueueCreated]),
+    ("queues_deleted", &[Event::QueueDeleted]),
+    ("channel_messages_unroutable_dropped", &[Event::UnroutableDropped]),
+    ("channel_messages_unroutable_returned", &[Event::UnroutableReturned]),
+    ("global_messages_received", &[Event::Received]),
+    ("global_messages_received_confirm", &[Event::ReceivedConfirm]),
+    ("global_messages_routed", &[Event::Routed]),
+    ("global_messages_confirmed", &[Event::Confirmed]),
+    ("global_messages_unroutable_dropped", &[Event::UnroutableDropped]),
+    ("global_messages_unroutable_returned", &[Event::UnroutableReturned]),
+    (
+        "global_messages_delivered",
+        &[Event::ConsumeAutoAck, Event::ConsumeManualAck, Event::GetAutoAck, Event::GetManualAck],
+    ),
+    ("global_messages_delivered_consume_auto_ack", &[Event::ConsumeAutoAck]),
+    ("global_messages_delivered_consume_manual_ack", &[Event::ConsumeManualAck]),
+    ("global_messages_delivered_get_auto_ack", &[Event::GetAutoAck]),
+    ("global_messages_delivered_get_manual_ack", &[Event::GetManualAck]),
+    ("global_messages_get_empty", &[Event::GetEmpty]),
+    ("global_messages_redelivered", &[Event::Redelivered]),
+    ("global_messages_acknowledged", &[Event::Acknowledged]),
+];
+
+/// The counters that RabbitMQ's other endpoints break down by channel or queue, which a gateway cannot.
+const AGGREGATED_COUNTERS: [(&str, &[Event]); 19] = [
+    ("channel_messages_published", &[Event::Received]),
+    ("channel_messages_confirmed", &[Event::Confirmed]),
+    ("channel_messages_delivered", &[Event::ConsumeAutoAck]),
+    ("channel_messages_delivered_ack", &[Event::ConsumeManualAck]),
+    ("channel_messages_redelivered", &[Event::Redelivered]),
+    ("channel_messages_acked", &[Event::Acknowledged]),
+    ("channel_get", &[Event::GetAutoAck]),
+    ("channel_get_ack", &[Event::GetManualAck]),
+    ("channel_get_empty", &[Event::GetEmpty]),
+    ("exchange_messages_published", &[Event::Received]),
+    ("exchange_messages_confirmed", &[Event::Confirmed]),
+    ("exchange_messages_unroutable_dropped", &[Event::UnroutableDropped]),
+    ("exchange_messages_unroutable_returned", &[Event::UnroutableReturned]),
+    ("queue_messages_published", &[Event::Routed]),
+    ("queue_messages_delivered", &[Event::ConsumeAutoAck]),
+    ("queue_messages_delivered_ack", &[Event::ConsumeManualAck]),
+    ("queue_messages_acked", &[Event::Acknowledged]),
+    ("connection_incoming_bytes", &[Event::ByteRead]),
+    ("connection_outgoing_bytes", &[Event::ByteWritten]),
 ];
 
 /// The values of [`QUEUE_METRICS`], by the labels of their queue.
@@ -81,6 +136,9 @@ pub(super) async fn answer(call: &Call<'_>, path: &str) -> Result<Reply> {
         add_node(&mut page, &status);
         add_gateway(&mut page, call);
     }
+    if endpoint == "aggregated" {
+        add_counters(&mut page, call, &AGGREGATED_COUNTERS);
+    }
     Ok(Reply::Metrics(page.0))
 }
 
@@ -129,7 +187,7 @@ fn add_identity(page: &mut Page, call: &Call<'_>, status: &ClusterStatus, endpoi
         ("rabbitmq_endpoint", endpoint),
     ]);
     page.family("identity_info", [(identity.as_str(), 1)]);
-    page.family("build_info", [(labels(&[("rabbitmq_version", &settings.version)]).as_str(), 1)]);
+    page.family("build_info", [(labels(&[("rabbitmq_version", settings.management_version())]).as_str(), 1)]);
 }
 
 fn add_node(page: &mut Page, status: &ClusterStatus) {
@@ -139,21 +197,36 @@ fn add_node(page: &mut Page, status: &ClusterStatus) {
     page.value("process_resident_memory_bytes", resources.memory_bytes);
     page.value("alarms_free_disk_space_watermark", resources.is_disk_nearly_full.into());
     let uptime = resources.started.and_then(|started| started.elapsed().ok());
-    page.family("erlang_uptime_seconds", uptime.map(|uptime| ("", uptime.as_secs())));
-    page.family("disk_space_available_bytes", resources.disk_free_bytes.map(|bytes| ("", bytes)));
+    let files = resources.open_files.zip(resources.open_files_max);
+    for (name, value) in [
+        ("erlang_uptime_seconds", uptime.map(|uptime| uptime.as_secs())),
+        ("disk_space_available_bytes", resources.disk_free_bytes),
+        ("disk_space_available_limit_bytes", resources.disk_free_bytes_min),
+        ("resident_memory_limit_bytes", resources.memory_bytes_max),
+        ("process_open_fds", resources.open_files),
+        ("process_max_fds", resources.open_files_max),
+        ("alarms_file_descriptor_limit", files.map(|(open, limit)| (open >= limit).into())),
+    ] {
+        page.family(name, value.map(|value| ("", value)));
+    }
 }
 
 fn add_gateway(page: &mut Page, call: &Call<'_>) {
-    const PROTOCOL: &str = r#"{protocol="amqp091"}"#;
     let metrics = call.gateway.metrics();
-    page.value("alarms_memory_used_watermark", blocks_publishers(call).into());
-    page.value("connections", metrics.connections.get().unsigned_abs());
+    let registry = call.gateway.registry();
+    page.value("alarms_memory_used_watermark", registry.blocks_publishers().into());
+    page.value("connections", registry.connections().len() as u64);
     page.value("channels", metrics.channels.get().unsigned_abs());
     page.value("consumers", metrics.consumers.get().unsigned_abs());
     page.family("global_consumers", [(PROTOCOL, metrics.consumers.get().unsigned_abs())]);
-    page.family("global_messages_delivered_total", [(PROTOCOL, metrics.delivered.get())]);
-    for (name, value) in metrics.events.totals() {
-        page.family(name, [(if name.starts_with("global_") { PROTOCOL } else { "" }, value)]);
+    add_counters(page, call, &COUNTERS);
+}
+
+fn add_counters(page: &mut Page, call: &Call<'_>, counters: &[(&str, &[Event])]) {
+    let tally = call.gateway.topology().cluster_tally();
+    for (name, events) in counters {
+        let labels = if name.starts_with("global_") { PROTOCOL } else { "" };
+        page.family(&format!("{name}_total"), [(labels, events.iter().map(|event| tally.own(*event)).sum())]);
     }
 }
 

@@ -1,15 +1,18 @@
 //! `/api/queues`.
 
 use chrono::{DateTime, SecondsFormat};
+use futures::future::try_join;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use phalanx_client::{MessageState, Peek, Queue, QueueInfo, unix_ms};
+use phalanx_client::{ClusterStatus, MessageState, Peek, Queue, QueueInfo, unix_ms};
 use serde_json::{Value, json};
 
 use super::call::Call;
-use super::connections;
 use super::fields::{Fields, merged};
 use super::reply::{ApiError, Reply, Result};
+use super::{connections, figures};
+use crate::config::node_name;
 use crate::message::AmqpMessage;
+use crate::statistics::{Figures, Subject};
 use crate::topology::keys::expiry_warning;
 use crate::topology::{
     DeclaredQueue, PARALLEL_CALLS, PolicyTarget, QueueDeclaration, QueueStatus, Session, without_line_ends,
@@ -32,17 +35,7 @@ pub(super) async fn answer(call: &Call<'_>, path: &[&str]) -> Result<Reply> {
             Ok(Reply::stored(info.is_none()))
         }
         (_, _, None) => Err(ApiError::not_found()),
-        ("GET", [], Some(info)) => {
-            let mut described = describe(call, &session, &info);
-            described["consumer_details"] = connections::consumers_of(call, session.vhost(), &info);
-            described["head_message_timestamp"] = json!(head_timestamp(&session, &info).await);
-            let queue = session.client().admin().extended().queue_info(name).await?.queue();
-            let overrides = session.queues().overrides(&queue);
-            if !overrides.is_empty() {
-                described["native_overrides"] = json!(overrides);
-            }
-            Ok(Reply::Json(described))
-        }
+        ("GET", [], Some(info)) => Box::pin(describe_fully(call, &session, info)).await.map(Reply::Json),
         ("DELETE", [], _) => {
             session.queues().delete(name, call.flag("if-unused"), call.flag("if-empty")).await?;
             Ok(Reply::NoContent)
@@ -56,11 +49,12 @@ async fn list(call: &Call<'_>, host: Option<&&str>) -> Result<Reply> {
     if call.method != "GET" {
         return Err(ApiError::unsupported());
     }
-    let mut items = Vec::new();
-    for session in call.sessions(host).await? {
-        items.extend(read_all(&session).await?.iter().map(|info| describe(call, &session, info)));
+    let sessions = call.sessions(host).await?;
+    let mut queues = Vec::new();
+    for session in &sessions {
+        queues.extend(read_all(session).await?.into_iter().map(|info| (session, info)));
     }
-    Ok(Reply::list(items))
+    Ok(Reply::list(describe_all(call, &queues).await?))
 }
 
 pub(super) async fn declare(session: &Session, name: &str, fields: &Fields) -> Result<()> {
@@ -110,7 +104,61 @@ pub(super) fn definition(session: &Session, name: &str, declared: &DeclaredQueue
     })
 }
 
-fn describe(call: &Call<'_>, session: &Session, info: &QueueInfo) -> Value {
+/// Adds the members that lists leave out.
+async fn describe_fully(call: &Call<'_>, session: &Session, info: QueueInfo) -> Result<Value> {
+    let queues = [(session, info)];
+    let info = &queues[0].1;
+    let consumers = connections::consumers_of(call, session.vhost(), info);
+    let (mut described, consumers) = try_join(describe_all(call, &queues), consumers).await?;
+    let exclusive = consumers.iter().find(|consumer| consumer["exclusive"] == true);
+    let mut details = json!({
+        "exclusive_consumer_tag": exclusive.map(|consumer| &consumer["consumer_tag"]),
+        "single_active_consumer_tag": connections::single_active_tag(&consumers),
+        "consumer_details": consumers,
+        "head_message_timestamp": head_timestamp(session, info).await,
+    });
+    let queue = session.client().admin().extended().queue_info(&info.queue.name).await?.queue();
+    let overrides = session.queues().overrides(&queue);
+    if !overrides.is_empty() {
+        details["native_overrides"] = json!(overrides);
+    }
+    Ok(merged(described.remove(0), details))
+}
+
+async fn describe_all(call: &Call<'_>, queues: &[(&Session, QueueInfo)]) -> Result<Vec<Value>> {
+    let mut subjects = Vec::new();
+    for (session, info) in queues {
+        subjects.push(Subject::Queue { host: session.vhost().to_owned(), uid: info.queue.uid });
+    }
+    let counted = figures::read(call, &subjects).await;
+    let cluster = call.gateway.callers().own().admin().status().await?;
+    let described = queues.iter().zip(&counted).map(|((session, info), counted)| {
+        let described = describe(call, session, info, counted);
+        if described["type"] == "quorum" {
+            merged(described, quorum_members(info, &cluster))
+        } else {
+            described
+        }
+    });
+    Ok(described.collect())
+}
+
+/// The members that only a quorum queue has.
+fn quorum_members(info: &QueueInfo, cluster: &ClusterStatus) -> Value {
+    let shard = cluster.groups.iter().find(|group| group.group == info.queue.shard);
+    let members = || shard.into_iter().flat_map(|group| &group.voter_nodes).copied();
+    let is_online = |id: &u64| cluster.nodes.iter().any(|node| node.node == *id && node.reachable);
+    // The setting is in force even if an operator has changed it. RabbitMQ does not count the first delivery.
+    let limit = info.queue.settings.max_deliveries.filter(|count| *count < u32::MAX);
+    json!({
+        "leader": node_name(info.leader_node),
+        "members": members().map(node_name).collect::<Value>(),
+        "online": members().filter(is_online).map(node_name).collect::<Value>(),
+        "delivery_limit": limit.map_or(json!("unlimited"), |count| json!(count.saturating_sub(1))),
+    })
+}
+
+fn describe(call: &Call<'_>, session: &Session, info: &QueueInfo, counted: &Figures) -> Value {
     let name = &info.queue.name;
     let mut declared = declaration_of(&info.queue);
     if declared.policy.is_empty() {
@@ -120,14 +168,14 @@ fn describe(call: &Call<'_>, session: &Session, info: &QueueInfo) -> Value {
     let policy = |is_operator| {
         session.policies().name_for(name, target, is_operator).filter(|_| !declared.policy.is_empty())
     };
-    let figures = call.rates.figures(std::slice::from_ref(info));
+    let totals = call.rates.of_queue(info, counted);
     let ready_bytes = share_of_bytes(info, info.ready.saturating_sub(info.delayed));
     let mut serving = info.consumers.iter().filter(|consumer| consumer.attached && !consumer.stands_by);
     let capacity = f64::from(serving.any(|consumer| consumer.in_hand < consumer.window_messages));
     let mut state = json!({
         "exclusive": declared.connection.is_some(),
         "state": "running",
-        "node": crate::config::node_name(info.leader_node),
+        "node": node_name(info.leader_node),
         "consumers": QueueStatus::of(info).consumers,
         "message_bytes": info.bytes,
         "message_bytes_ready": ready_bytes,
@@ -136,7 +184,7 @@ fn describe(call: &Call<'_>, session: &Session, info: &QueueInfo) -> Value {
         "consumer_utilisation": capacity,
         "messages_parked": info.parked,
         "messages_delayed": info.delayed,
-        "message_stats": figures.message_stats(),
+        "message_stats": merged(totals.message_stats(), figures::deliveries(counted)),
         "policy": policy(false),
         "operator_policy": policy(true),
         "effective_policy_definition": declared.policy,
@@ -151,7 +199,7 @@ fn describe(call: &Call<'_>, session: &Session, info: &QueueInfo) -> Value {
     if let Some(time) = idle_ms.and_then(DateTime::from_timestamp_millis) {
         state["idle_since"] = time.to_rfc3339_opts(SecondsFormat::Millis, false).into();
     }
-    merged(merged(definition(session, name, &declared), state), figures.depths())
+    merged(merged(definition(session, name, &declared), state), totals.depths())
 }
 
 /// The cluster has one sum of bytes for each queue, so this takes all messages to be of one size.

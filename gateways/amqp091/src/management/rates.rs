@@ -1,21 +1,22 @@
 //! Counts and rates of queues. The cluster has only totals, so a rate is the change between two requests.
 
 use std::collections::HashMap;
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
 use parking_lot::Mutex;
 use phalanx_client::QueueInfo;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
-/// Shortest time over which a rate is taken, as in RabbitMQ.
-pub(super) const INTERVAL_MIN: Duration = Duration::from_secs(5);
+use crate::statistics::{self, Event, RATE_INTERVAL_MIN};
+
 /// Queues that are remembered: twice as many as a cluster may have.
 const SAMPLES_MAX: usize = 200_000;
 /// The names of [`Figures`]. The first [`DEPTH_COUNT`] are depths, the others totals.
 const NAMES: [&str; 7] =
     ["messages", "messages_ready", "messages_unacknowledged", "publish", "deliver_get", "ack", "redeliver"];
 const DEPTH_COUNT: usize = 3;
+const ACK_PLACE: usize = 5;
 
 /// The last sample of each queue, by uid.
 #[derive(Default)]
@@ -28,6 +29,8 @@ struct Sample {
     changed: SystemTime,
     /// A later sample had them, too, and so had every request since.
     is_idle: bool,
+    /// The highest `ack` that a response has had.
+    manual_acks: u64,
 }
 
 /// Values of one queue or several, each with its change in a second.
@@ -44,6 +47,22 @@ impl Rates {
             }
         }
         sum
+    }
+
+    /// The figures of a queue. It takes a delivery without acknowledgement for acknowledged, and RabbitMQ does
+    /// not, so `ack` leaves out those that the gateways have `counted`.
+    pub(super) fn of_queue(&self, info: &QueueInfo, counted: &statistics::Figures) -> Figures {
+        let mut figures = self.sample(info);
+        let (automatic, automatic_rate) = counted.of(&[Event::ConsumeAutoAck, Event::GetAutoAck]);
+        let (acks, rate) = &mut figures.0[ACK_PLACE];
+        *acks = acks.saturating_sub(automatic);
+        *rate = (*rate - automatic_rate).max(0.0);
+        // A gateway counts a moment before the queue does, which must not make the difference go back.
+        if let Some(sample) = self.0.lock().get_mut(&info.queue.uid) {
+            sample.manual_acks = sample.manual_acks.max(*acks);
+            *acks = sample.manual_acks;
+        }
+        figures
     }
 
     /// The time since which requests for a queue's statistics have found no change.
@@ -72,9 +91,10 @@ impl Rates {
             figures: current,
             changed: SystemTime::now(),
             is_idle: false,
+            manual_acks: 0,
         };
         let last = samples.entry(info.queue.uid).or_insert_with(first);
-        let interval = Some(last.taken_at.elapsed()).filter(|interval| *interval >= INTERVAL_MIN);
+        let interval = Some(last.taken_at.elapsed()).filter(|interval| *interval >= RATE_INTERVAL_MIN);
         for ((value, rate), (last_value, last_rate)) in current.0.iter_mut().zip(last.figures.0) {
             *rate = interval
                 .map_or(last_rate, |interval| (*value as f64 - last_value as f64) / interval.as_secs_f64());

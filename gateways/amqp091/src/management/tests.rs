@@ -23,7 +23,7 @@ fn api_over(client: phalanx_client::Client) -> ManagementApi {
         Settings { listeners: vec![("amqp", ([127, 0, 0, 1], 5672).into())], ..Settings::default() };
     let gateway = AmqpGateway::new(settings, callers, &Metrics::default(), CancellationToken::new());
     let memory = MemoryPool::new(64 << 20, None);
-    ManagementApi { gateway, rates: Rates::default(), memory }
+    ManagementApi::new(gateway, memory)
 }
 
 impl Fixture {

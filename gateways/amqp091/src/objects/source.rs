@@ -176,6 +176,10 @@ impl ObjectSource for AmqpObjects {
             }
         })
     }
+
+    fn answer_peer(&self, caller_name: &str, question: &[u8]) -> Option<Vec<u8>> {
+        self.gateway.answer_peer(caller_name, question)
+    }
 }
 
 impl AmqpObjects {

@@ -22,6 +22,7 @@ use super::rights::CompiledPermissions;
 use super::routing::Router;
 use super::sweep::Sweeper;
 use super::{for_each, namespace_of};
+use crate::statistics::{HostTallies, Tally};
 
 pub(super) struct VirtualHost {
     pub(super) name: String,
@@ -37,6 +38,7 @@ pub(super) struct VirtualHost {
     pub(super) failures: RelayFailures,
     pub(super) delay_queue: DelayQueue,
     pub(super) unrouted: Arc<UnroutedBooks>,
+    pub(super) tallies: HostTallies,
     pub(super) features: Features,
     pub(super) length_limits: Arc<LengthLimits>,
     pub(super) policy_applier: PolicyApplier,
@@ -50,12 +52,14 @@ impl VirtualHost {
     pub(super) fn open(
         name: &str,
         callers: Callers,
+        cluster_tally: Arc<Tally>,
         tasks: TaskTracker,
         closed: CancellationToken,
     ) -> Arc<Self> {
         let client = callers.own().in_namespace(namespace_of(name));
         let records = Arc::new(RecordStore::new(client.records()));
-        let queues = Arc::new(QueueStore::new(client.clone(), Arc::clone(&records)));
+        let queues =
+            Arc::new(QueueStore::new(client.clone(), Arc::clone(&records), Arc::clone(&cluster_tally)));
         let owners = ExclusiveOwners::new(client.clone(), Arc::clone(&queues), tasks.clone(), closed.clone());
         let router = Router::new(Arc::clone(&records), Arc::clone(&queues));
         let dead_letter_routes =
@@ -87,6 +91,7 @@ impl VirtualHost {
             dead_letter_routes,
             delay_queue,
             unrouted,
+            tallies: HostTallies::new(cluster_tally),
             features,
             length_limits,
             policy_applier,
@@ -96,6 +101,11 @@ impl VirtualHost {
         });
         host.spawn(Arc::clone(&host.records).follow());
         host
+    }
+
+    /// Opens another virtual host of the same gateway. It ends with `closed`.
+    pub(super) fn open_other(&self, name: &str, closed: CancellationToken) -> Arc<Self> {
+        Self::open(name, self.callers.clone(), Arc::clone(&self.tallies.cluster), self.tasks.clone(), closed)
     }
 
     /// Begins to route dead letters and delayed messages, and to sweep, unless that has begun.

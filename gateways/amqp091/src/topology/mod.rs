@@ -48,6 +48,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
 
 use crate::error::{ReplyCode, ReplyError};
+use crate::statistics::{Subject, Tally};
 use crate::users::UserRecords;
 pub(crate) use dead_letters::{LEAVING_WAIT, RefusedMessages, dead_letter_queues, wait_for_dead_letters};
 pub(crate) use delays::{DELAY_QUEUE, Delay};
@@ -108,7 +109,8 @@ impl Topology {
 
     /// Creates a topology without background maintenance, for a program that only changes definitions.
     pub(crate) fn without_maintenance(callers: Callers, configured: Vec<String>) -> Self {
-        let root = VirtualHost::open(ROOT, callers, TaskTracker::new(), CancellationToken::new());
+        let root =
+            VirtualHost::open(ROOT, callers, Arc::default(), TaskTracker::new(), CancellationToken::new());
         let configured = configured.iter().map(|name| host_name(name).to_owned()).collect();
         Self(Arc::new(Hosts { root, open: Mutex::default(), configured }))
     }
@@ -165,6 +167,25 @@ impl Topology {
         self.open(caller, name).await
     }
 
+    /// The counters for all virtual hosts.
+    pub(crate) fn cluster_tally(&self) -> &Arc<Tally> {
+        &self.0.root.tallies.cluster
+    }
+
+    /// `None`: this gateway does not know the subject. A queue gets a tally only if `is_used`.
+    pub(crate) fn tally_of(&self, subject: &Subject, is_used: bool) -> Option<Arc<Tally>> {
+        let open = |name: &str| {
+            if name == ROOT { Some(Arc::clone(&self.0.root)) } else { self.0.open.lock().get(name).cloned() }
+        };
+        match subject {
+            Subject::Cluster => Some(Arc::clone(self.cluster_tally())),
+            Subject::Host(host) => Some(Arc::clone(&open(host)?.tallies.host)),
+            Subject::Exchange { host, name } => open(host)?.records.read().tallies.get(name).cloned(),
+            Subject::Queue { host, uid } if is_used => Some(open(host)?.tallies.queue(*uid)),
+            Subject::Queue { host, uid } => open(host)?.tallies.existing_queue(*uid),
+        }
+    }
+
     pub(crate) fn user_records(&self) -> UserRecords {
         UserRecords::new(self.0.root.client.records(), self.0.root.features.clone())
     }
@@ -189,7 +210,7 @@ impl Topology {
         self.plan_host(caller, name).await?;
         let root = &self.0.root;
         let closed = root.closed.child_token();
-        let host = VirtualHost::open(name, root.callers.clone(), root.tasks.clone(), closed.clone());
+        let host = root.open_other(name, closed.clone());
         Ok((Session::new(host, caller.clone(), false, HostSettings::default()), closed.drop_guard()))
     }
 
@@ -267,8 +288,7 @@ impl Topology {
         if name == ROOT {
             return Arc::clone(root);
         }
-        let open =
-            || VirtualHost::open(name, root.callers.clone(), root.tasks.clone(), root.closed.child_token());
+        let open = || root.open_other(name, root.closed.child_token());
         Arc::clone(self.0.open.lock().entry(name.to_owned()).or_insert_with(open))
     }
 

@@ -19,6 +19,7 @@ use super::queues::{ExclusiveOwner, Queues, is_client_queue};
 use super::records::{Entry, HostSettings};
 use super::rights::CurrentPermission;
 use super::routing::{Bindings, Exchanges};
+use crate::statistics::HostTallies;
 
 /// What one connection, or one request to the management API, may do. Clones are the same session.
 #[derive(Clone)]
@@ -112,6 +113,10 @@ impl Session {
 
     pub(crate) fn unrouted(&self) -> &Arc<UnroutedBooks> {
         &self.host.unrouted
+    }
+
+    pub(crate) fn tallies(&self) -> &HostTallies {
+        &self.host.tallies
     }
 
     pub(crate) fn refused_messages(&self) -> RefusedMessages {

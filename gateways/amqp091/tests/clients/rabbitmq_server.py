@@ -54,15 +54,15 @@ class Broker:
 
 
 @contextmanager
-def rabbitmq():
-    """Installs and starts the node, and yields it as a `Broker`."""
+def rabbitmq(has_statistics=False):
+    """Installs and starts the node, and yields it as a `Broker`. Statistics slow it down."""
     prefix = install.original("rabbitmq")
     port, api_port, metrics_port, peer_port, mapper_port = free_ports(5)
     settings = [
         "management.tcp.ip = 127.0.0.1",
         f"management.tcp.port = {api_port}",
         "log.file.level = error",
-        "management_agent.disable_metrics_collector = true",
+        f"management_agent.disable_metrics_collector = {json.dumps(not has_statistics)}",
         "collect_statistics_interval = 1000",
         "prometheus.tcp.ip = 127.0.0.1",
         f"prometheus.tcp.port = {metrics_port}",

@@ -7,7 +7,7 @@ from phalanx_harness import wait_until
 from pika.exceptions import UnroutableError
 
 #: Their values depend on the machine, on the number of nodes, or on how a message is stored.
-NOT_COMPARED = ("_bytes", "_seconds", "_info", "_opened_total", "_closed_total")
+NOT_COMPARED = ("_bytes", "_bytes_total", "_seconds", "_info", "_opened_total", "_closed_total", "_fds")
 
 
 def make_traffic(connection):

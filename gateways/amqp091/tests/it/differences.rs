@@ -334,14 +334,6 @@ async fn a_name_with_another_control_character_is_refused() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_management_api_lists_no_connection_of_another_gateway() {
-    let (fixture, _client) = Fixture::with_queue(&[]).await;
-    let other = start_management(&fixture.native, Settings::default());
-    let headers = ["host: localhost:1", "authorization: Basic Z3Vlc3Q6Z3Vlc3Q="];
-    assert_eq!(other.http("GET /api/connections", &headers, "").await.body(), "[]");
-}
-
-#[tokio::test(start_paused = true)]
 async fn the_first_publish_after_a_native_deletion_reaches_the_alternate_exchange() {
     let (fixture, mut client) = Fixture::with_queue(&[]).await;
     let arguments = table([("alternate-exchange", "amq.fanout".into())]);

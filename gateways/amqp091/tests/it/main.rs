@@ -12,6 +12,7 @@ mod consuming;
 mod dead_letters;
 mod differences;
 mod length_limits;
+mod management;
 mod message_limits;
 mod nacks;
 mod objects;

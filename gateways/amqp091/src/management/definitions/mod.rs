@@ -60,7 +60,7 @@ async fn export(call: &Call<'_>, host: Option<&&str>) -> Result<Value> {
         objects.add(session).await?;
     }
     let parameters: Value = policies::list(&sessions, true).await?.into_iter().map(as_parameter).collect();
-    let version = &call.gateway.settings().version;
+    let version = call.gateway.settings().management_version();
     let policies = policies::list(&sessions, false).await?;
     let mut document = json!({
         "rabbit_version": version, "rabbitmq_version": version,

@@ -14,6 +14,7 @@ use super::{DeclaredQueue, Lookup, QueueStatus, Queues, is_client_queue, within_
 use crate::codec::FieldTable;
 use crate::declarations;
 use crate::error::{ReplyCode, ReplyError};
+use crate::statistics::Event;
 use crate::topology::arguments::{self, Arguments};
 use crate::topology::dead_letters::store_grants;
 use crate::topology::errors::{Result, access_refused, precondition_failed};
@@ -40,6 +41,7 @@ impl Queues<'_> {
     /// Creates a queue, or checks that the one with this name is equivalent. An empty name gets a random one.
     pub(crate) async fn declare(self, name: &str, declaration: QueueDeclaration<'_>) -> Result<QueueStatus> {
         let host = &self.session.host;
+        host.tallies.add(Event::QueueDeclared, 1);
         let wanted = self.wanted_queue(declaration);
         if name.is_empty() {
             let name = format!(
@@ -264,6 +266,7 @@ impl Queues<'_> {
             // If the queue was created all the same, the sweep deletes it after this session.
             other => other.inspect_err(|_| self.session.owner.forget(name))?,
         };
+        host.tallies.add(Event::QueueCreated, 1);
         self.complete_queue(&queue, declared).await?;
         if queue.settings.expires.is_some_and(|expires| expires < OLDER_EXPIRES_MIN) {
             // The creation has taken a good part of so short a time, which must count from the confirmation.

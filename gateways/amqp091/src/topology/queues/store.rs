@@ -9,6 +9,7 @@ use phalanx_levels::Feature;
 use tokio::time::Instant;
 
 use super::{DeclaredQueue, QueueStatus, is_client_queue};
+use crate::statistics::{Event, Tally};
 use crate::topology::errors::Result;
 use crate::topology::records::{Destination, Entry, RecordStore, StoredEntry, created_ms};
 
@@ -23,6 +24,7 @@ type SharedQueueInfo = Arc<Extended<QueueInfo>>;
 pub(in crate::topology) struct QueueStore {
     client: Client,
     records: Arc<RecordStore>,
+    tally: Arc<Tally>,
     /// An info lists all consumers of its queue, so none is kept. When thousands of clients declare a queue
     /// and attach, a read for each would take quadratic time.
     infos: LookupCache<String, Result<Option<SharedQueueInfo>>>,
@@ -75,12 +77,12 @@ impl CachedQueue {
 }
 
 impl QueueStore {
-    pub(in crate::topology) fn new(client: Client, records: Arc<RecordStore>) -> Self {
+    pub(in crate::topology) fn new(client: Client, records: Arc<RecordStore>, tally: Arc<Tally>) -> Self {
         // An absence is not kept: a message for a new queue must not be dropped.
         let retention =
             |found: &_| if matches!(found, Ok(Some(_))) { Retention::Keep } else { Retention::Discard };
         let cache = LookupCache::new(QUEUES_MAX, AGE_MAX, retention).counting_age_from_response();
-        Self { client, records, infos: LookupCache::without_entries(), cache }
+        Self { client, records, tally, infos: LookupCache::without_entries(), cache }
     }
 
     /// The queue as it was up to [`AGE_MAX`] ago. That it does not exist is never taken from the cache.
@@ -123,7 +125,7 @@ impl QueueStore {
             // Another queue has the name, and the bindings may be its own.
             Err(Error::QueueGone { .. }) => return Ok(true),
             Err(error) if !error.is_queue_missing() => return Err(error.into()),
-            _ => self.cache.forget(name),
+            outcome => self.note_gone(name, outcome.is_ok()),
         }
         if !bindings.is_empty() {
             self.records.remove_entries(bindings).await?;
@@ -138,9 +140,14 @@ impl QueueStore {
     pub(super) async fn delete_exactly(&self, queue: &Queue) -> Result<()> {
         match self.client.admin().only_uid(queue.uid).delete_queue(&queue.name).await {
             Err(error) if !error.is_queue_missing() => return Err(error.into()),
-            _ => self.cache.forget(&queue.name),
+            outcome => self.note_gone(&queue.name, outcome.is_ok()),
         }
         self.unbind(queue).await
+    }
+
+    fn note_gone(&self, name: &str, is_deleted_here: bool) {
+        self.cache.forget(name);
+        self.tally.add(Event::QueueDeleted, (is_deleted_here && is_client_queue(name)).into());
     }
 
     /// Removes the bindings of this queue, and not those of a later one of its name.

@@ -8,10 +8,11 @@ use phalanx_gateway::RecordTable;
 use serde_json::Value;
 
 use super::{Binding, DeadLetterRoute, Destination, Entry, Exchange, HostSettings, dead_letter_key};
+use crate::statistics::Tally;
 use crate::topology::arguments::Arguments;
 use crate::topology::dead_letters::transit_index;
 use crate::topology::policies::PolicySet;
-use crate::topology::routing::{BindingIndex, Traffic};
+use crate::topology::routing::BindingIndex;
 
 /// Names and types of the exchanges that every virtual host has.
 const PREDECLARED: [(&str, &str); 7] = [
@@ -37,8 +38,8 @@ pub(in crate::topology) struct Table {
     pub(in crate::topology) hosts: BTreeMap<String, HostSettings>,
     pub(in crate::topology) global_parameters: BTreeMap<String, Value>,
     pub(in crate::topology) exchanges: HashMap<String, Exchange>,
-    /// Traffic counters by exchange. They are kept here so that they are dropped with their exchange.
-    pub(in crate::topology) traffic: HashMap<String, Traffic>,
+    /// The counters of each exchange. They are kept here so that they are dropped with their exchange.
+    pub(in crate::topology) tallies: HashMap<String, Arc<Tally>>,
     pub(in crate::topology) by_source: HashMap<String, BindingIndex>,
     /// Keys of the bindings that lead to each destination.
     by_destination: HashMap<Destination, HashSet<String>>,
@@ -64,8 +65,8 @@ impl Table {
             };
             (name.to_owned(), exchange)
         });
-        let traffic = PREDECLARED.map(|(name, _)| (name.to_owned(), Traffic::default())).into();
-        Self { exchanges: exchanges.into(), traffic, ..Self::default() }
+        let tallies = PREDECLARED.map(|(name, _)| (name.to_owned(), Arc::default())).into();
+        Self { exchanges: exchanges.into(), tallies, ..Self::default() }
     }
 
     /// A table with just these records.
@@ -78,11 +79,14 @@ impl Table {
     }
 
     fn insert(&mut self, key: String, version: u64, entry: Entry) {
+        // The record of an auto-delete exchange is written again with each binding.
+        let tally =
+            if let Entry::Exchange(exchange) = &entry { self.tallies.remove(&exchange.name) } else { None };
         self.remove(&key);
         match entry.clone() {
             Entry::Host { name, settings } => drop(self.hosts.insert(name, settings)),
             Entry::Exchange(exchange) => {
-                self.traffic.insert(exchange.name.clone(), Traffic::default());
+                self.tallies.insert(exchange.name.clone(), tally.unwrap_or_default());
                 self.exchanges.insert(exchange.name.clone(), exchange);
             }
             Entry::Binding(binding) => {
@@ -162,7 +166,7 @@ impl RecordTable for Table {
         match &stored.entry {
             Entry::Host { name, .. } => drop(self.hosts.remove(name)),
             Entry::Exchange(exchange) => {
-                self.traffic.remove(&exchange.name);
+                self.tallies.remove(&exchange.name);
                 self.exchanges.remove(&exchange.name);
             }
             Entry::Binding(binding) => self.remove_binding(key, binding),

@@ -1,7 +1,5 @@
 //! Declaring and deleting exchanges, and publishing to them.
 
-use std::time::Duration;
-
 use phalanx_client::AccessAction;
 use phalanx_levels::Feature;
 use tokio::time::Instant;
@@ -9,9 +7,9 @@ use tokio::time::Instant;
 use super::consistent_hash::{self, HASH_HEADER, HASH_PROPERTY};
 use super::redeclaration::redeclare;
 use super::router::{Route, alternate_of};
-use super::traffic::TrafficFigures;
 use super::{ALTERNATE_EXCHANGE, DELAYED_KIND, DELAYED_TYPE, Matching};
 use crate::codec::{FieldTable, Properties, routing_key};
+use crate::statistics::Event;
 use crate::topology::errors::{ObjectName, Result, access_refused, precondition_failed};
 use crate::topology::records::{Entry, Exchange, exchange_key};
 use crate::topology::rights::Grant;
@@ -94,8 +92,9 @@ impl<'a> Exchanges<'a> {
     }
 
     pub(crate) fn count_traffic(self, exchange: &str, messages: usize, copies: usize) {
-        if let Some(traffic) = self.session.host.records.read().traffic.get(exchange) {
-            traffic.count(messages, copies);
+        if let Some(tally) = self.session.host.records.read().tallies.get(exchange) {
+            tally.add(Event::Received, messages);
+            tally.add(Event::Routed, copies);
         }
     }
 
@@ -103,12 +102,6 @@ impl<'a> Exchanges<'a> {
     pub(crate) async fn check_publish(self, exchange: &str, queue: Option<&str>) -> Result<()> {
         let grant = self.authorize_publish(exchange, Instant::now()).await?;
         queue.map_or(Ok(()), |queue| self.session.authorize_target(grant, queue, PUBLISH))
-    }
-
-    /// What was published to an exchange through this gateway.
-    pub(crate) fn traffic(self, name: &str, interval_min: Duration) -> TrafficFigures {
-        let table = self.session.host.records.read();
-        table.traffic.get(name).map(|traffic| traffic.sample(interval_min)).unwrap_or_default()
     }
 
     /// Creates an exchange, or checks that the one with this name is equivalent.

@@ -10,7 +10,6 @@ mod mismatch;
 mod reach;
 mod redeclaration;
 mod router;
-mod traffic;
 
 use super::arguments;
 use super::records::Exchange;
@@ -21,7 +20,6 @@ pub(crate) use explain::{Explanation, RoutingStep};
 pub(super) use index::BindingIndex;
 pub(super) use reach::reachable_queues;
 pub(super) use router::{Route, Router};
-pub(super) use traffic::Traffic;
 
 /// Argument that names the exchange for messages which match no binding.
 pub(super) const ALTERNATE_EXCHANGE: &str = "alternate-exchange";

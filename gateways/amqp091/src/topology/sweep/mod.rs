@@ -50,7 +50,10 @@ impl Sweeper {
     /// Returns the number of queues.
     async fn sweep(&mut self) -> Result<usize> {
         let host = &self.host;
+        let mut tallied_uids = host.tallies.queue_uids();
         let Inventory { queues, mut orphans, .. } = Inventory::read(host).await?;
+        queues.iter().for_each(|queue| _ = tallied_uids.remove(&queue.uid));
+        host.tallies.forget_queues(&tallied_uids);
         let found_now = orphans.iter().map(|stored| stored.version).collect();
         let found_before = std::mem::replace(&mut self.orphan_versions, found_now);
         orphans.retain(|stored| found_before.contains(&stored.version));
