@@ -23,9 +23,9 @@ use crate::replica::Replica;
 use crate::routing::catalog_reader::has_feature;
 use crate::routing::node_state::NodeState;
 use crate::routing::outbox_order::Through;
-use crate::routing::router::LocalQueue;
+use crate::routing::router::{self, LocalQueue};
 use crate::routing::{dependencies, outbox_order, target_room};
-use crate::status;
+use crate::{convert, status};
 
 /// Timeout of the check before a commit, and also of the wait after it. Together they stay below the 3 s
 /// after which clients would try another node.
@@ -63,15 +63,20 @@ pub(super) async fn wait_for_earlier(
     outbox_order::wait_for_earlier(state, replica, &sources, &ways).await
 }
 
-/// Waits until a plain send to `targets` cannot overtake the messages of the transactions that have begun
-/// with the queue `local`.
+/// Waits until a plain send to the targets of `sends` cannot overtake the messages of the transactions that
+/// have begun with the queue `local`.
 pub(super) async fn wait_before_send(
     state: &NodeState,
     local: &LocalQueue,
-    targets: &[QueueEntry],
+    namespace: &str,
+    sends: &[v1::TransactSend],
 ) -> Result<(), Status> {
-    let uids = targets.iter().flat_map(|entry| entry.parts().map(|(_, uid)| uid).chain([entry.uid]));
-    let ways: Vec<_> = uids.map(|target| TransferRoute { source: 0, target }).collect();
+    let mut ways = Vec::new();
+    for send in sends {
+        let entry = router::find_queue(state, namespace, convert::queue_name("queue", &send.queue)?).await?;
+        let targets = entry.parts().map(|(_, uid)| uid).chain([entry.uid]);
+        ways.extend(targets.map(|target| TransferRoute { source: 0, target }));
+    }
     outbox_order::wait_for_earlier(state, &local.replica, &[local.uid], &ways).await
 }
 

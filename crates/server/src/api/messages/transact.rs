@@ -40,6 +40,7 @@ use crate::convert;
 use crate::net::forward::CallKind;
 use crate::routing::catalog_reader::{check_supported, check_take_level};
 use crate::routing::node_state::NodeState;
+use crate::routing::outbox_order;
 use crate::routing::router::{self, LocalQueue};
 use crate::status::{self, Reason};
 
@@ -191,7 +192,7 @@ async fn stored_reply_or(
     Ok(response)
 }
 
-/// Waits for the messages that an earlier attempt may have left in an outbox, except those to deleted targets.
+/// Waits for what an earlier attempt may have left in an outbox, except for targets that are deleted.
 async fn wait_for_earlier_attempt(
     state: &NodeState,
     local: &LocalQueue,
@@ -199,29 +200,26 @@ async fn wait_for_earlier_attempt(
     deadline: Instant,
 ) -> Result<Option<v1::PendingArrival>, Status> {
     let namespace = convert::namespace(&request.namespace)?;
-    let mut targets = Vec::new();
-    for send in &request.sends {
-        targets.extend(find_if_present(state, namespace, &send.queue).await?);
-    }
     let shard = local.replica.id();
-    let mut routes = Vec::new();
+    let mut source = 0;
     for number in 1.. {
         let Some(outbox) = find_if_present(state, namespace, &outbox_name(shard, number)).await? else {
             break;
         };
         if outbox.group == shard && outbox.kind() == QueueKind::Queue {
-            routes.extend(
-                targets.iter().map(|target| TransferRoute { source: outbox.uid, target: target.uid }),
-            );
+            source = outbox.uid;
             break;
         }
     }
-    let arriving = arrival::wait(&local.replica, &routes, deadline).await;
-    if arriving.is_none() {
-        // The attempt may have been applied on the shard that the home queue has left since.
-        arrival::wait_before_send(state, local, &targets).await?;
+    let mut routes = Vec::new();
+    for send in &request.sends {
+        let target = find_if_present(state, namespace, &send.queue).await?;
+        routes.extend(target.map(|target| TransferRoute { source, target: target.uid }));
     }
-    Ok(arriving)
+    // The attempt may have been applied on the shard that the home queue has left since.
+    outbox_order::wait_for_earlier(state, &local.replica, &[local.uid], &routes).await?;
+    routes.retain(|route| route.source != 0);
+    Ok(arrival::wait(&local.replica, &routes, deadline).await)
 }
 
 async fn find_if_present(
@@ -285,12 +283,7 @@ async fn serve(
     // This call commits nothing. It only waits for the messages of earlier commits.
     if let Some(pending) = &request.arriving {
         let arriving = if pending.outbox_uid == 0 {
-            let mut targets = Vec::new();
-            for send in &request.sends {
-                let name = convert::queue_name("queue", &send.queue)?;
-                targets.push(Box::pin(router::find_queue(state, namespace, name)).await?);
-            }
-            Box::pin(arrival::wait_before_send(state, &local, &targets)).await?;
+            Box::pin(arrival::wait_before_send(state, &local, namespace, &request.sends)).await?;
             None
         } else {
             Box::pin(arrival::wait_again(state, &local.replica, namespace, pending, deadline)).await?
