@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use phalanx_client::Client;
+use phalanx_gateway::log_reader::LogEnds;
 use phalanx_gateway::metrics::Metrics;
 use phalanx_gateway::relay::{RelayFailures, RelayMemory};
 use phalanx_gateway::{
@@ -24,7 +25,7 @@ use crate::health::HealthMonitor;
 use crate::limits::CONVERSIONS_MAX;
 use crate::metrics::KafkaMetrics;
 use crate::objects::KafkaObjects;
-use crate::partitions::{BatchOpener, LogEnds};
+use crate::partitions::BatchOpener;
 use crate::share::ShareSessions;
 use crate::share::lifecycle::GroupLocks;
 use crate::topics::Topics;
@@ -86,7 +87,7 @@ impl KafkaGateway {
             features,
             staged: StagedTransactions::default(),
             conversions: Semaphore::new(CONVERSIONS_MAX),
-            log_ends: LogEnds::new(own.clone(), metrics.followed_partitions.clone(), shutdown.clone()),
+            log_ends: LogEnds::new(own.clone(), Some(metrics.followed_partitions.clone()), shutdown.clone()),
             opener: BatchOpener::new(&settings.memory),
             coordinator: CoordinatorSlot::default(),
             move_memory: RelayMemory::new(settings.memory.pool("moves", None)),

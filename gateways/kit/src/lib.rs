@@ -12,6 +12,7 @@
 //! - [`publish::UnroutedBooks`] counts confirmed messages that have reached no queue. A stored message that
 //!   no consumer gets is never simply acknowledged, but discarded with its reason.
 //! - [`deliver`] feeds the consumers of clients, and sends their settlements.
+//! - [`log_reader`] follows a topic by offset, for clients that keep their own position.
 //! - [`relay`] passes messages on to other queues, and with [`push`] to the HTTP endpoints of clients.
 //! - [`secret`] keeps the keys with which gateways sign.
 //! - [`sasl`] authenticates clients with PLAIN, OAUTHBEARER or SCRAM.
@@ -62,6 +63,7 @@ pub mod inspect;
 mod interfaces;
 mod keyed_batcher;
 mod listener;
+pub mod log_reader;
 mod lookup_cache;
 mod memory;
 pub mod message_ids;

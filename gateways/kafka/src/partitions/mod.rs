@@ -3,7 +3,6 @@
 mod append;
 mod bounds;
 mod lanes;
-mod log_ends;
 mod opener;
 mod parts;
 mod resumption;
@@ -14,7 +13,6 @@ mod transactional;
 pub(crate) use self::bounds::{TopicBounds, read_partitions};
 pub(crate) use append::{CheckedBatch, Destination, Stored, append_all};
 pub(crate) use lanes::AppendLanes;
-pub(crate) use log_ends::LogEnds;
 pub(crate) use opener::BatchOpener;
 
 /// Set in the producer ids under which the gateway itself appends, such as for the parts of a batch. Clients'

@@ -9,11 +9,11 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use phalanx_client::{Error, Id, LogBounds};
+use phalanx_gateway::log_reader::LogEnds;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
 use super::store::ShareStore;
-use crate::partitions::LogEnds;
 
 pub(super) struct SharePartition {
     pub(super) store: ShareStore,

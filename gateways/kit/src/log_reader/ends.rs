@@ -1,5 +1,4 @@
-//! Watches the end offsets of partitions for waiting fetches, with one long poll per partition however many
-//! fetches wait.
+//! Watches the end offsets of logs for waiting readers, with one long poll per log however many readers wait.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -7,43 +6,48 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use phalanx_client::{Client, LogBounds};
-use phalanx_gateway::metrics::{GaugeGuard, IntGauge};
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-/// The duration of one long poll, and how long a partition stays watched while no fetch needs it.
+use crate::metrics::{GaugeGuard, IntGauge};
+
+/// The duration of one long poll, and how long a log stays watched while no reader needs it.
 const WAIT: Duration = Duration::from_secs(10);
-/// Back-off after a failed poll, which keeps fetches from retrying in a tight loop.
+/// Back-off after a failed poll, which keeps readers from retrying in a tight loop.
 const FAILURE_PAUSE: Duration = Duration::from_millis(200);
 
+/// The logs of one namespace that readers wait for. Clones share them.
 #[derive(Clone)]
-pub(crate) struct LogEnds {
-    own: Client,
+pub struct LogEnds {
+    pub(super) own: Client,
     followed: Arc<Mutex<HashMap<String, FollowedEnd>>>,
-    count: IntGauge,
+    count: Option<IntGauge>,
     shutdown: CancellationToken,
 }
 
 struct FollowedEnd {
     bounds: watch::Sender<LogBounds>,
-    /// Whether a fetch has asked for this partition since the last poll returned. The receiver count is not
+    /// Whether a reader has asked for this log since the last poll returned. The receiver count is not
     /// enough, because a busy consumer rarely holds a receiver.
     is_wanted: bool,
 }
 
 impl LogEnds {
-    pub(crate) fn new(own: Client, count: IntGauge, shutdown: CancellationToken) -> Self {
+    /// `own` acts in the gateway's name, and `count` shows how many logs are watched.
+    #[must_use]
+    pub fn new(own: Client, count: Option<IntGauge>, shutdown: CancellationToken) -> Self {
         Self { own, followed: Arc::default(), count, shutdown }
     }
 
     /// The bounds of a log, if it is being watched. They may be slightly stale.
-    pub(crate) fn known(&self, log: &str) -> Option<LogBounds> {
+    #[must_use]
+    pub fn known(&self, log: &str) -> Option<LogBounds> {
         self.followed.lock().get(log).map(|end| *end.bounds.borrow())
     }
 
     /// Watches a log whose bounds were last seen as `seen`. The channel closes when the log cannot be read.
-    pub(crate) fn follow(&self, log: &str, seen: LogBounds) -> watch::Receiver<LogBounds> {
+    pub fn follow(&self, log: &str, seen: LogBounds) -> watch::Receiver<LogBounds> {
         let mut followed = self.followed.lock();
         if let Some(end) = followed.get_mut(log) {
             end.is_wanted = true;
@@ -54,7 +58,7 @@ impl LogEnds {
         let ends = self.clone();
         let log = log.to_owned();
         tokio::spawn(async move {
-            let _followed = GaugeGuard::new(&ends.count);
+            let _followed = ends.count.as_ref().map(GaugeGuard::new);
             ends.shutdown.run_until_cancelled(ends.publish(&log, &bounds)).await;
             ends.followed.lock().remove(&log);
         });

@@ -1,0 +1,249 @@
+//! Follows a topic from an offset, for one client. A reader has no state in the cluster.
+//!
+//! Invariant: a reader returns each retained message of its topic once and in order, and never one of a later
+//! topic with the same name.
+
+mod ends;
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use futures::task::AtomicWaker;
+use parking_lot::Mutex;
+use phalanx_client::{Error, FetchPage, FetchedMessage, LogBounds, Message, TopicLog};
+use tokio::sync::Notify;
+use tokio::time::{sleep, timeout};
+use tokio_util::task::AbortOnDropHandle;
+
+use crate::{MemoryPool, Reservation, is_transient};
+pub use ends::LogEnds;
+
+/// What a reader fetches at a time, unless a single message is larger, bytes.
+const PAGE_BYTES: usize = 256 << 10;
+/// What a message takes beyond its size, about, bytes.
+const MESSAGE_OVERHEAD_BYTES: usize = 512;
+/// How often a reader that waits checks that the topic is still the same.
+const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(10);
+/// How long a client may leave a page untouched while others wait for memory.
+const STALL_MAX: Duration = Duration::from_secs(1);
+/// Pause after a failure, or after a fetch that a stale end has caused.
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
+
+/// Selects the messages that a client wants.
+pub type Selector = Box<dyn Fn(&Message) -> bool + Send + Sync>;
+
+/// Where a reader begins.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Start {
+    /// At this offset. One outside the log counts as its nearer end.
+    Offset(u64),
+    /// At the newest message.
+    Last,
+    /// At the first message that was published at this time or later, in ms since the Unix epoch.
+    Time(u64),
+}
+
+/// Reads in the background until it is dropped.
+pub struct LogReader {
+    shared: Arc<Shared>,
+    _task: AbortOnDropHandle<()>,
+}
+
+#[derive(Default)]
+struct Shared {
+    state: Mutex<State>,
+    client: AtomicWaker,
+    /// The client has asked for messages.
+    asked: Notify,
+}
+
+#[derive(Default)]
+struct State {
+    messages: VecDeque<FetchedMessage>,
+    is_at_end: bool,
+    failure: Option<Error>,
+}
+
+struct Follower {
+    ends: LogEnds,
+    log: TopicLog,
+    name: String,
+    uid: u64,
+    offset: u64,
+    bounds: LogBounds,
+    selector: Option<Selector>,
+    memory: MemoryPool,
+    shared: Arc<Shared>,
+}
+
+impl LogEnds {
+    /// Begins to read the topic with this name and uid, in the gateway's name. A message that is published
+    /// after this returns is never missed.
+    ///
+    /// # Errors
+    /// The start could not be found.
+    pub async fn read(
+        &self,
+        (name, uid): (&str, u64),
+        start: Start,
+        selector: Option<Selector>,
+        memory: &MemoryPool,
+    ) -> Result<LogReader, Error> {
+        let log = self.own.log(name);
+        let bounds = log.bounds().await?;
+        let offset = match start {
+            Start::Offset(0) => bounds.first_offset,
+            // The first fetch finds what a client that resumes has missed.
+            Start::Offset(offset) => offset.min(bounds.end_offset),
+            Start::Last => {
+                bounds.hidden_from.unwrap_or(bounds.end_offset).saturating_sub(1).max(bounds.first_offset)
+            }
+            Start::Time(time_ms) => {
+                log.find_time(time_ms).await?.map_or(bounds.end_offset, |found| found.offset)
+            }
+        };
+        let shared = Arc::new(Shared::default());
+        let follower = Follower {
+            ends: self.clone(),
+            log,
+            name: name.to_owned(),
+            uid,
+            offset,
+            bounds,
+            selector,
+            memory: memory.clone(),
+            shared: Arc::clone(&shared),
+        };
+        Ok(LogReader { shared, _task: AbortOnDropHandle::new(tokio::spawn(follower.run())) })
+    }
+}
+
+impl LogReader {
+    /// Ready when there are messages to take. It wakes the task also when the reader reaches the end.
+    ///
+    /// # Errors
+    /// Why no more will come: [`Error::is_queue_missing`] if the topic was deleted.
+    pub fn poll_ready(&self, context: &Context<'_>) -> Poll<Result<(), Error>> {
+        self.shared.client.register(context.waker());
+        let state = self.shared.state.lock();
+        match &state.failure {
+            Some(error) => Poll::Ready(Err(error.clone())),
+            None if state.messages.is_empty() => Poll::Pending,
+            None => Poll::Ready(Ok(())),
+        }
+    }
+
+    /// Whether the client has taken all that the log had at the last fetch.
+    #[must_use]
+    pub fn is_at_end(&self) -> bool {
+        self.shared.state.lock().is_at_end
+    }
+
+    /// Takes the next message. Call it whenever the client has room, even if there is none: a reader that has
+    /// given up its memory waits for that.
+    #[must_use]
+    pub fn take(&self) -> Option<FetchedMessage> {
+        let mut state = self.shared.state.lock();
+        let message = state.messages.pop_front();
+        if state.messages.is_empty() {
+            self.shared.asked.notify_one();
+        }
+        message
+    }
+}
+
+impl Follower {
+    async fn run(mut self) {
+        loop {
+            let is_expected = self.wait_for_messages().await;
+            let offset_before = self.offset;
+            match self.pass_page().await {
+                Ok(()) if is_expected && self.offset == offset_before => sleep(RETRY_PAUSE).await,
+                Ok(()) => {}
+                Err(error) if is_transient(&error) => sleep(RETRY_PAUSE).await,
+                Err(error) => return self.change(|state| state.failure = Some(error)),
+            }
+        }
+    }
+
+    /// Also returns if the topic may be gone. `false`: only the time for a check has come.
+    async fn wait_for_messages(&self) -> bool {
+        if self.offset < self.bounds.end_offset {
+            return true;
+        }
+        self.change(|state| state.is_at_end = true);
+        let mut bounds = self.ends.follow(&self.name, self.bounds);
+        timeout(IDLE_CHECK_INTERVAL, bounds.wait_for(|now| now.end_offset > self.offset)).await.is_ok()
+    }
+
+    /// Fetches a page, and waits until the client has taken it.
+    async fn pass_page(&mut self) -> Result<(), Error> {
+        let (FetchPage { mut messages, next_offset, bounds, .. }, memory) = self.fetch().await?;
+        if bounds.first_offset > self.offset {
+            // Retention has overtaken the client. The books only lack the figure if this fails.
+            let _ = self.log.report_unread(self.offset, bounds.first_offset).await;
+        }
+        self.bounds = bounds;
+        if next_offset <= self.offset {
+            return Ok(());
+        }
+        self.offset = next_offset;
+        messages.retain(|one| self.selector.as_ref().is_none_or(|selects| selects(&one.message)));
+        self.change(|state| *state = State { messages: messages.into(), ..State::default() });
+        tokio::select! {
+            unread = self.wait_until_taken(memory) => self.offset = unread.unwrap_or(self.offset),
+            error = self.wait_for_deletion() => return Err(error),
+        }
+        Ok(())
+    }
+
+    async fn wait_for_deletion(&self) -> Error {
+        loop {
+            sleep(IDLE_CHECK_INTERVAL).await;
+            match Box::pin(self.check_topic()).await {
+                Err(error) if error.is_queue_missing() => return error,
+                _ => {}
+            }
+        }
+    }
+
+    async fn check_topic(&self) -> Result<(), Error> {
+        if self.ends.own.admin().topic_info(&self.name).await?.topic.uid != self.uid {
+            return Err(Error::QueueGone { message: format!("{} was deleted", self.name) });
+        }
+        Ok(())
+    }
+
+    async fn fetch(&self) -> Result<(FetchPage, Reservation), Error> {
+        let mut memory = self.memory.reserve(PAGE_BYTES).await;
+        let page = self.log.fetch(self.offset, PAGE_BYTES as u32).await?;
+        memory.resize(page.messages.iter().map(|one| one.message.size() + MESSAGE_OVERHEAD_BYTES).sum());
+        // A fetch names no uid. If the topic still exists afterwards, the page is its own.
+        self.check_topic().await?;
+        Ok((page, memory))
+    }
+
+    /// Gives the rest of the page up if the client stalls while others wait for memory, and then returns
+    /// its offset.
+    async fn wait_until_taken(&self, memory: Reservation) -> Option<u64> {
+        let mut last_offset = None;
+        loop {
+            let offset = self.shared.state.lock().messages.front()?.offset;
+            if last_offset == Some(offset) && self.memory.is_contended() {
+                let unread = std::mem::take(&mut self.shared.state.lock().messages).front()?.offset;
+                drop(memory);
+                self.shared.asked.notified().await;
+                return Some(unread);
+            }
+            last_offset = timeout(STALL_MAX, self.shared.asked.notified()).await.err().map(|_| offset);
+        }
+    }
+
+    fn change(&self, change: impl FnOnce(&mut State)) {
+        change(&mut self.shared.state.lock());
+        self.shared.client.wake();
+    }
+}
