@@ -208,8 +208,8 @@ def test_consumers_get_the_same_bytes_and_what_is_left_out_fails_the_run(host):
     host.send("fragile", [1], arguments=QUORUM)
     host.put(f"policies/{host.name}/low", {"pattern": "^fragile", "definition": {"delivery-limit": 1}})
 
-    stream, fragile = host.migration.run("--yes", "--except=witness", status=1)["problems"]
-    assert '"stream"' in stream and "delivery limit of 1" in fragile
+    fragile, stream = sorted(host.migration.run("--yes", "--except=witness", status=1)["problems"])
+    assert "offsets would change" in stream and "delivery limit of 1" in fragile
     assert drain(host.target_url, "moved") == drain(host.url, "witness")
     assert len(drain(host.url, "fragile")) == 1
 

@@ -305,4 +305,8 @@ features! {
     ShortExpiry = 11,
     /// A release can say that its message was seen, which then goes first under `priority_burst`.
     SeenReleases = 11,
+    /// RabbitMQ's exchanges can have the type that its federation declares at an upstream.
+    FederationUpstream = 11,
+    /// A topic can be a stream of RabbitMQ. Older gateways would remove its bindings.
+    Streams = 11,
 }

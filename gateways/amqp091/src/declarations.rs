@@ -6,6 +6,10 @@ use phalanx_gateway::Gateway as _;
 use crate::AmqpGateway;
 use crate::topology::DeclaredQueue;
 
+pub(crate) fn stream() -> Declaration {
+    AmqpGateway::declaration("stream", &[])
+}
+
 /// The queue itself limits priorities, so that the limit holds for the senders of all protocols.
 pub(crate) fn queue(declared: &DeclaredQueue) -> Declaration {
     let mut declaration = AmqpGateway::declaration("queue", &[]);

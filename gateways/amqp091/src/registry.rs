@@ -71,10 +71,12 @@ pub(crate) struct ChannelInfo {
     pub(crate) consumers: Vec<ConsumerInfo>,
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct ConsumerInfo {
     /// The consumer's id in the cluster. `None` for an exclusive consumer that continues a cancelled one.
     pub(crate) id: Option<Id>,
+    /// The uid of its stream. The cluster does not know such a consumer.
+    pub(crate) stream_uid: Option<u64>,
     pub(crate) tag: String,
     pub(crate) queue: String,
     pub(crate) no_ack: bool,
@@ -153,6 +155,16 @@ impl ConnectionEntry {
             .values()
             .flat_map(|channel| channel.consumers.values())
             .map(|consumer| consumer.queue.clone())
+            .collect()
+    }
+
+    /// The uid of the stream of each consumer that reads one.
+    pub(crate) fn consumed_streams(&self) -> Vec<u64> {
+        let channels = self.channel_entries.lock();
+        channels
+            .values()
+            .flat_map(|channel| channel.consumers.values())
+            .filter_map(|one| one.stream_uid)
             .collect()
     }
 

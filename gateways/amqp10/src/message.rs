@@ -91,6 +91,10 @@ impl DeliveryForm {
     }
 
     pub(crate) fn encode(&self, message: &Message, history: &History) -> Bytes {
+        self.show(message, history).to_bytes()
+    }
+
+    pub(crate) fn show(&self, message: &Message, history: &History) -> AmqpMessage {
         let mut shown = if self.is_for_jms { jms::from_native(message) } else { jms::restore(message) };
         // Of several leases that run out together, the queue counts none. `JMSRedelivered` must still be set.
         let was_lost = matches!(history.returned, Some(ReturnReason::Expired | ReturnReason::ConsumerLost));
@@ -121,7 +125,7 @@ impl DeliveryForm {
                 annotations.push(Value::symbol(name), text);
             }
         }
-        shown.to_bytes()
+        shown
     }
 
     /// With a delayed retry, the annotations are those of RabbitMQ 4.3. Otherwise `x-delivery-count` has all

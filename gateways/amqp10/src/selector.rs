@@ -104,6 +104,12 @@ pub(crate) fn decline_no_local(answer: &mut Source) {
 }
 
 /// The key is the client's choice. It counts only if the value has no descriptor.
+/// Whether a filter is a JMS selector that is not empty.
+pub(crate) fn is_selector(key: &Value, value: &Value) -> bool {
+    kind_of(key, value) == Some(FilterKind::Selector)
+        && value.undescribed().as_str().is_some_and(|text| !text.trim().is_empty())
+}
+
 fn kind_of(key: &Value, value: &Value) -> Option<FilterKind> {
     let name = value.as_described().map_or(key, |described| &described.descriptor);
     match (name.as_u64(), name.as_str()) {

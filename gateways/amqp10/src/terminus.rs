@@ -32,6 +32,8 @@ pub(crate) struct SourceQueue {
     pub(crate) entity: Option<Arc<dyn BusEntity>>,
     /// Whether the source is a quorum queue at one of RabbitMQ's addresses.
     pub(crate) is_quorum: bool,
+    /// The uid of the source if it is a stream.
+    pub(crate) stream_uid: Option<u64>,
     pub(crate) retry_delay: Option<RetryDelay>,
     pub(crate) screen: Option<Screen>,
 }

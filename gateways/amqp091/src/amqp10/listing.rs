@@ -12,7 +12,6 @@ use phalanx_gateway_amqp10_kit::delivery::consumer_name;
 use phalanx_gateway_amqp10_kit::port::OpenClient;
 use phalanx_gateway_amqp10_kit::rabbitmq::Listing;
 
-use crate::codec::FieldTable;
 use crate::gateway::GatewayState;
 use crate::message::amqp10::values::to_table;
 use crate::registry::{ConnectionEntry, ConsumerInfo, Registration, connection_name};
@@ -72,18 +71,27 @@ impl Listing for ListedConnection {
     }
 
     fn add_receiver(&self, attach: &Attach, queue: &str, id: Id, is_exclusive: bool) -> Box<dyn Send + Sync> {
-        let info = ConsumerInfo {
-            id: Some(id),
-            tag: consumer_name(&attach.name),
-            queue: queue.to_owned(),
-            no_ack: attach.snd_settle_mode == SenderSettleMode::Settled,
-            exclusive: is_exclusive,
-            prefetch: 0,
-            arguments: FieldTable::default(),
-            timeout: None,
-        };
+        self.add(ConsumerInfo { id: Some(id), exclusive: is_exclusive, ..describe(attach, queue) })
+    }
+
+    fn add_stream_receiver(&self, attach: &Attach, stream: &str, uid: u64) -> Box<dyn Send + Sync> {
+        self.add(ConsumerInfo { stream_uid: Some(uid), ..describe(attach, stream) })
+    }
+}
+
+fn describe(attach: &Attach, queue: &str) -> ConsumerInfo {
+    ConsumerInfo {
+        tag: consumer_name(&attach.name),
+        queue: queue.to_owned(),
+        no_ack: attach.snd_settle_mode == SenderSettleMode::Settled,
+        ..ConsumerInfo::default()
+    }
+}
+
+impl ListedConnection {
+    fn add(&self, info: ConsumerInfo) -> Box<dyn Send + Sync> {
         // Links of different sessions may have the same name.
-        let key = id.to_u128().to_string();
+        let key = info.id.map_or_else(rand::random, Id::to_u128).to_string();
         self.entry
             .channel_entries
             .lock()

@@ -82,7 +82,9 @@ impl Broker for AmqpGateway {
 
 async fn read_rules(admin: &Admin, queue: &str) -> Result<QueueRules, ClientError> {
     let (kind, declaration) = admin.declaration_of(queue).await?;
-    if kind != ResourceKind::Queue {
+    let is_stream =
+        kind == ResourceKind::Topic && !declaration.is_recognised && declaration.gateway == AmqpGateway::NAME;
+    if kind != ResourceKind::Queue && !is_stream {
         return Ok(QueueRules::OfAddress);
     }
     if !declaration.is_recognised {

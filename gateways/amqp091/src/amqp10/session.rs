@@ -5,9 +5,11 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use phalanx_amqp10_wire::Message as Amqp10Message;
 use phalanx_client::{Client, Message};
+use phalanx_gateway::log_reader::LogReader;
 use phalanx_gateway::publish::Sender;
 use phalanx_gateway_amqp10_kit::Error;
 use phalanx_gateway_amqp10_kit::delivery::RetryDelay;
+use phalanx_gateway_amqp10_kit::rabbitmq::streams::StreamRequest;
 use phalanx_gateway_amqp10_kit::rabbitmq::{self, Address, AttachedQueue, Replies, Response};
 use phalanx_gateway_amqp10_kit::send::PendingTransfer;
 
@@ -117,15 +119,26 @@ impl rabbitmq::Session for Amqp10Session {
                     self.require_queue(address, name, is_durable).await?;
                     let status = self.session.queues().check(name).await?;
                     let retry_delay = status.retry.map(|declared| self.retry_delay(name, declared));
-                    Ok(AttachedQueue { name: status.name, is_quorum: status.is_quorum, retry_delay })
+                    let stream_uid = status.is_stream.then_some(status.uid);
+                    Ok(AttachedQueue {
+                        name: status.name,
+                        is_quorum: status.is_quorum,
+                        stream_uid,
+                        retry_delay,
+                    })
                 }
                 Address::ExchangeV1 { name, key: Some(key) } => {
                     let name = self.subscribe(name, key).await?;
-                    Ok(AttachedQueue { name, is_quorum: false, retry_delay: None })
+                    Ok(AttachedQueue { name, is_quorum: false, stream_uid: None, retry_delay: None })
                 }
                 _ => Err(Error::argument("An exchange is no source. Bind a queue, and use /queues/QUEUE.")),
             }
         })
+    }
+
+    fn read_stream<'a>(&'a self, name: &'a str, uid: u64, request: StreamRequest) -> Response<'a, LogReader> {
+        let memory = &self.gateway.delivery_memory;
+        Box::pin(async move { Ok(self.session.queues().read_stream(name, uid, request, memory).await?) })
     }
 
     fn attach_requester(&self) -> Response<'_, Replies> {

@@ -58,6 +58,7 @@ impl Channel {
         }
         let tag = method.consumer_tag.clone();
         if self.consumers.has_tag(&tag)
+            || self.streams.as_ref().is_some_and(|streams| streams.has_tag(&tag))
             || self.reply_consumer.as_ref().is_some_and(|(other, _)| *other == tag)
         {
             return Err(ReplyError::new(
@@ -76,6 +77,7 @@ impl Channel {
 
     pub(super) async fn cancel(&mut self, BasicCancel { consumer_tag, no_wait }: BasicCancel) {
         self.reply_consumer.take_if(|(tag, _)| *tag == consumer_tag);
+        self.streams.iter_mut().for_each(|streams| streams.cancel(&consumer_tag));
         let may_retire = self.connection.session.features().has(Feature::RetiredConsumers);
         Box::pin(self.consumers.cancel(&consumer_tag, may_retire)).await;
         self.consumers.flush().await;
@@ -102,7 +104,7 @@ impl Channel {
                 let tag = tag.clone();
                 self.count(Event::ConsumeAutoAck, 1);
                 self.deliver_reply(tag, AmqpMessage::from_message(reply, ""));
-            } else if !self.deliver_run() {
+            } else if !(self.deliver_run() | self.deliver_from_stream(cx)?) {
                 break;
             }
             has_changed = true;
@@ -137,11 +139,14 @@ impl Channel {
         let queue = self.queue_name(method.queue.clone())?;
         self.connection.session.check_read(&queue, "amqp/basic.consume")?;
         let priority = read_priority(&method.arguments)?;
-        keys::check_arguments(Place::Consumer, &from_table(&method.arguments))?;
         // Publishes are not waited for: a consumer must be able to make room while they are blocked.
         self.receivers.flush().await;
         self.consumers.flush().await;
         let status = self.connection.session.queues().check(&queue).await?;
+        if status.is_stream {
+            return Box::pin(self.consume_stream(method, &status)).await;
+        }
+        keys::check_arguments(Place::Consumer, &from_table(&method.arguments))?;
         let priority = if status.ranks_consumers() { priority } else { 0 };
         let mut id = None;
         if !self.consumers.restart_exclusive(&queue, method, self.prefetch) {
@@ -169,8 +174,17 @@ impl Channel {
         let timeout =
             self.connection.session.queues().consumer_timeout(&queue, status.timeout, of_node).or(of_node);
         let name = queue.clone();
-        let info =
-            ConsumerInfo { id, tag, queue, no_ack, exclusive, prefetch: self.prefetch, arguments, timeout };
+        let info = ConsumerInfo {
+            id,
+            stream_uid: None,
+            tag,
+            queue,
+            no_ack,
+            exclusive,
+            prefetch: self.prefetch,
+            arguments,
+            timeout,
+        };
         self.edit_listing(|entry| _ = entry.consumers.insert(info.tag.clone(), info));
         // A change of rights meanwhile has not found this consumer listed.
         self.connection.session.check_read(&name, "amqp/basic.consume")
@@ -235,7 +249,7 @@ impl Channel {
     }
 
     /// Tells the client that a queue has ended its consumer.
-    fn report_cancelled(&mut self, consumer_tag: String, error: Error) -> Result<(), ReplyError> {
+    pub(super) fn report_cancelled(&mut self, consumer_tag: String, error: Error) -> Result<(), ReplyError> {
         self.edit_listing(|entry| _ = entry.consumers.remove(&consumer_tag));
         if !error.is_queue_missing() {
             self.current_method = BasicConsume::ID;

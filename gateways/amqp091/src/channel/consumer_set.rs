@@ -25,8 +25,8 @@ use crate::statistics::Tally;
 use crate::topology::{DeclaredTimeout, DelayedRetry};
 
 /// What one consumer delivers in a turn, unless a single message is larger.
-const RUN_MESSAGES_MAX: usize = 256;
-const RUN_BYTES_MAX: usize = 128 * 1024;
+pub(super) const RUN_MESSAGES_MAX: usize = 256;
+pub(super) const RUN_BYTES_MAX: usize = 128 * 1024;
 
 #[derive(Default)]
 pub(super) struct ConsumerSet {
@@ -108,9 +108,23 @@ pub(super) struct Credit {
 }
 
 #[derive(Default)]
-struct WokenConsumers {
+pub(super) struct WokenConsumers {
     ids: Mutex<BTreeSet<u64>>,
     channel: AtomicWaker,
+}
+
+impl WokenConsumers {
+    pub(super) fn waker(self: &Arc<Self>, id: u64) -> Waker {
+        Waker::from(Arc::new(ConsumerWaker(id, Arc::clone(self))))
+    }
+
+    /// Takes the id that follows `last`, in a circle.
+    pub(super) fn take_next(&self, cx: &Context<'_>, last: u64) -> Option<u64> {
+        self.channel.register(cx.waker());
+        let mut ids = self.ids.lock();
+        let id = *ids.range(last + 1..).next().or(ids.first())?;
+        ids.take(&id)
+    }
 }
 
 struct ConsumerWaker(u64, Arc<WokenConsumers>);
@@ -158,7 +172,7 @@ impl ConsumerSet {
     pub(super) fn add(&mut self, consumer: QueueConsumer) {
         consumer.listing.set_held(0);
         self.last_id += 1;
-        let waker = Waker::from(Arc::new(ConsumerWaker(self.last_id, Arc::clone(&self.woken))));
+        let waker = self.woken.waker(self.last_id);
         waker.wake_by_ref();
         self.ids_by_tag.insert(consumer.tag.clone(), self.last_id);
         self.consumers.insert(self.last_id, (Box::new(consumer), waker));

@@ -109,6 +109,7 @@ impl Channel {
         let session = &self.connection.session;
         session.check_read(&queue, "amqp/basic.get")?;
         let status = session.queues().check_cached(&queue).await?;
+        session.queues().refuse_stream(&status, "basic.get")?;
         let source = DeliverySource::of(&self.connection.gateway, session, &status).await;
         let receiver =
             self.receivers.receiver(session.client(), &queue, self.connection.gateway.settings.node_id);

@@ -14,6 +14,7 @@ mod publish;
 mod run;
 mod settle;
 mod source;
+mod streams;
 mod timeout;
 mod transaction;
 mod unacked;
@@ -47,6 +48,7 @@ use consumer_set::ConsumerSet;
 use get::Receivers;
 use nack::LastNacks;
 use settle::Disposition;
+use streams::StreamConsumers;
 use transaction::Transaction;
 use unacked::UnackedList;
 
@@ -97,6 +99,8 @@ pub(crate) struct Channel {
     confirms: Confirms,
     transaction: Option<Transaction>,
     consumers: ConsumerSet,
+    /// `None` until the channel reads a stream, which keeps the others small.
+    streams: Option<Box<StreamConsumers>>,
     /// The tag of the consumer of direct replies, and its replies.
     reply_consumer: Option<(String, ReplyInbox)>,
     receivers: Receivers,
@@ -124,6 +128,7 @@ impl Channel {
             confirms: Confirms::new(Arc::clone(&connection), number),
             transaction: None,
             consumers: ConsumerSet::default(),
+            streams: None,
             reply_consumer: None,
             receivers: Receivers::default(),
             prefetch: 0,

@@ -74,6 +74,7 @@ impl Channel {
     /// message that crashes its consumers reaches the delivery limit.
     pub(super) async fn return_everything(&mut self) {
         self.reply_consumer = None;
+        self.streams = None;
         self.discard_transaction();
         self.consumers.cancel_all();
         // The nacks below end what this has left, and change nothing for the rest.
@@ -87,7 +88,8 @@ impl Channel {
     }
 
     /// Each consumer has its own stream, so a step waits for that of another consumer of its queue.
-    pub(super) async fn nack_in_order(&mut self, deliveries: Vec<Unacked>, disposition: Disposition) {
+    pub(super) async fn nack_in_order(&mut self, mut deliveries: Vec<Unacked>, disposition: Disposition) {
+        deliveries.retain(|unacked| !self.settle_in_stream(unacked));
         for ((queue, consumer_id), of_consumer) in self.steps_of(deliveries) {
             let may_overtake = self.last_nacks.get(&queue).is_some_and(|last| *last != consumer_id);
             if may_overtake || self.last_nacks.len() >= QUEUES_MAX {
@@ -209,6 +211,7 @@ impl Channel {
         match unacked.origin {
             Origin::Consumer(credit) => Some((credit.holder, credit.token)),
             Origin::Get(tag, _) => self.receivers.lease_of(tag),
+            Origin::Stream(_) => None,
         }
     }
 
@@ -249,7 +252,7 @@ pub(super) async fn park_if_needed(session: &Session, queue: &str, wanted: Dispo
 pub(super) fn credit_of(unacked: &Unacked) -> Option<Credit> {
     match unacked.origin {
         Origin::Consumer(credit) => Some(credit),
-        Origin::Get(..) => None,
+        Origin::Get(..) | Origin::Stream(_) => None,
     }
 }
 

@@ -34,6 +34,8 @@ pub(super) enum Origin {
     Consumer(Credit),
     /// `basic.get`, with this delivery tag.
     Get(u64, Box<Delivery>),
+    /// The consumer of a stream with this id.
+    Stream(u64),
 }
 
 /// What the client wants for a delivery.
@@ -104,7 +106,13 @@ impl Channel {
         match unacked.origin {
             Origin::Consumer(credit) => self.consumers.settle(credit, Some(disposition.item(credit.token))),
             Origin::Get(tag, delivery) => self.receivers.settled(tag, Some(disposition.apply(*delivery))),
+            Origin::Stream(id) => self.streams.iter_mut().for_each(|streams| streams.settle(id)),
         }
+    }
+
+    /// Settles a delivery if it is from a stream, where all dispositions are alike. Returns whether it is.
+    pub(super) fn settle_in_stream(&mut self, unacked: &Unacked) -> bool {
+        self.streams.as_mut().is_some_and(|streams| streams.try_settle(unacked))
     }
 
     fn settle_one(&mut self, tag: u64, unacked: Unacked, disposition: Disposition) {

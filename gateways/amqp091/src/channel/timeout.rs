@@ -4,6 +4,7 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
+use super::settle::Origin;
 use super::{Channel, precondition_failed};
 use crate::codec::MethodId;
 use crate::error::ReplyError;
@@ -17,7 +18,8 @@ impl Channel {
     pub(super) fn check_consumer_timeout(&mut self) -> Result<(), ReplyError> {
         let queues = self.connection.session.queues();
         let mut seen = HashSet::new();
-        for oldest in self.unacked.values().filter(|unacked| seen.insert(&unacked.queue)) {
+        let of_queues = self.unacked.values().filter(|unacked| !matches!(unacked.origin, Origin::Stream(_)));
+        for oldest in of_queues.filter(|unacked| seen.insert(&unacked.queue)) {
             let is_quorum = oldest.timeout.is_some_and(DeclaredTimeout::is_quorum);
             let of_node = self.connection.gateway.settings.consumer_timeout(is_quorum);
             let timeout = queues.consumer_timeout(&oldest.queue, oldest.timeout, of_node).or(of_node);

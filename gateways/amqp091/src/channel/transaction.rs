@@ -179,7 +179,7 @@ impl Channel {
         }
     }
 
-    /// Deliveries of deleted queues have no lease to settle, and must not fail the commit.
+    /// Deliveries of deleted queues and of streams have no lease to settle, and must not fail the commit.
     fn settle_orphans(&mut self) -> Result<(), ReplyError> {
         let mut settles = std::mem::take(&mut self.open_transaction()?.settles);
         settles.retain(|(_, unacked, _)| match unacked.origin {
@@ -187,7 +187,7 @@ impl Channel {
                 self.consumers.settle(credit, None);
                 false
             }
-            _ => true,
+            _ => !self.settle_in_stream(unacked),
         });
         self.open_transaction()?.settles = settles;
         Ok(())
@@ -275,6 +275,7 @@ impl Channel {
                         .push(disposition.item(credit.token));
                     credits.push(credit);
                 }
+                Origin::Stream(_) => {}
             }
         }
         let client = self.connection.session.client();
@@ -321,6 +322,7 @@ impl Channel {
                 // A failed transaction that owned the delivery would return it without `redelivered`.
                 Origin::Get(tag, _) => self.receivers.lease_of(*tag).ok_or_else(|| unknown_tag(*tag))?,
                 Origin::Consumer(credit) => (credit.holder, credit.token),
+                Origin::Stream(_) => continue,
             };
             atomic = atomic.settle_as(&unacked.queue, holder, disposition.item(token));
         }
@@ -345,6 +347,7 @@ impl Channel {
             match unacked.origin {
                 Origin::Get(tag, delivery) => of_gets.push((tag, delivery, disposition)),
                 Origin::Consumer(credit) => credits.push(credit),
+                Origin::Stream(_) => {}
             }
         }
         // A failure closes the channel, which returns the later deliveries. These must not come behind them.

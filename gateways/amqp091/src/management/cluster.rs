@@ -13,7 +13,7 @@ use crate::topology::QueueStatus;
 
 const EXCHANGE_TYPES: [&str; 6] =
     ["direct", "fanout", "headers", "topic", "x-consistent-hash", "x-delayed-message"];
-/// NServiceBus does not start unless these are enabled, although it uses no streams.
+/// NServiceBus does not start unless these are enabled.
 const FEATURE_FLAGS: [&str; 2] = ["quorum_queue", "stream_queue"];
 
 pub(super) async fn answer(call: &Call<'_>, path: &[&str]) -> Result<Reply> {
@@ -84,6 +84,7 @@ async fn overview(call: &Call<'_>) -> Result<Value> {
     let (counted, (gateways, gaps)) = join(figures::read(call, &subjects), peers::ask(call, &status)).await;
     gaps.require_running_nodes(call).await?;
     let counted = counted.iter().fold(Figures::default(), Figures::plus);
+    let of_streams = gateways.iter().flat_map(|gateway| gateway.stream_consumers.values().copied());
     let settings = call.gateway.settings();
     let version = settings.management_version();
     Ok(json!({
@@ -110,7 +111,7 @@ async fn overview(call: &Call<'_>) -> Result<Value> {
         "object_totals": {
             "queues": all_queues.len(),
             "exchanges": exchange_count,
-            "consumers": all_queues.iter().map(|info| QueueStatus::of(info).consumers).sum::<u32>(),
+            "consumers": all_queues.iter().map(|info| QueueStatus::of(info).consumers).chain(of_streams).sum::<u32>(),
             "connections": gateways.iter().map(|gateway| gateway.connection_count).sum::<usize>(),
             "channels": gateways.iter().map(|gateway| gateway.channel_count).sum::<usize>(),
         },

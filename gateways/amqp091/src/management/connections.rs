@@ -13,7 +13,7 @@ use super::fields::merged;
 use super::listed::{Filter, Items, Listed};
 use super::peers::{self, Gaps, Question};
 use super::reply::{ApiError, Reply, Result};
-use crate::topology::{PARALLEL_CALLS, namespace_of};
+use crate::topology::{DeclaredQueue, PARALLEL_CALLS, namespace_of};
 
 /// How long a list waits for a shard or the catalog. Operators need it most in an outage, and the gateways
 /// know the rest.
@@ -85,7 +85,7 @@ pub(super) async fn consumers_of(call: &Call<'_>, host: &str, info: &QueueInfo) 
         Filter { vhost: Some(host.to_owned()), queue: Some(info.queue.name.clone()), ..visible(call) };
     let (consumers, gaps) = collect(call, Items::Consumers, &filter).await;
     // No node can be hiding a consumer if the queue has no more than these.
-    if consumers.len() < info.consumers.len() {
+    if consumers.len() < info.consumers.len() || DeclaredQueue::is_stream(&info.queue) {
         gaps.require_running_nodes(call).await?;
     }
     let activities = activities_in(info);

@@ -71,6 +71,11 @@ pub(super) fn deliveries(figures: &Figures) -> Value {
     members(figures, &DELIVERIES)
 }
 
+/// What replaces members of a queue's `message_stats` for a stream, whose readers only gateways know.
+pub(super) fn of_stream(figures: &Figures) -> Value {
+    members(figures, &[("deliver_get", &[Event::ConsumeManualAck] as &[Event])])
+}
+
 /// The `message_stats` of an exchange.
 pub(super) fn routing(figures: &Figures) -> Value {
     members(figures, &ROUTING)

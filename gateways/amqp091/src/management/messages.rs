@@ -119,6 +119,7 @@ async fn get(call: &Call<'_>, session: &Session, queue: &str) -> Result<Reply> {
     let is_base64 = fields.text("encoding")? == Some("base64");
     session.check_read(queue, "amqp/basic.get")?;
     let status = session.queues().check(queue).await?;
+    session.queues().refuse_stream(&status, "basic.get")?;
     if count == 0 {
         return Ok(Reply::list([]));
     }

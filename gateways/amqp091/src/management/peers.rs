@@ -57,6 +57,8 @@ pub(super) struct Answer {
     /// The connections that were counted or closed.
     pub(super) connection_count: usize,
     pub(super) channel_count: usize,
+    /// The number of consumers of each stream, by its uid.
+    pub(super) stream_consumers: BTreeMap<u64, u32>,
     pub(super) blocks_publishers: bool,
     pub(super) listeners: Vec<Value>,
     /// In the order of the question.
@@ -101,6 +103,9 @@ impl AmqpGateway {
                 let connections = Filter { only_user: user.clone(), ..Filter::default() }.connections(self);
                 answer.connection_count = connections.len();
                 answer.channel_count = connections.iter().map(|connection| connection.channel_count()).sum();
+                for uid in connections.iter().flat_map(|connection| connection.consumed_streams()) {
+                    *answer.stream_consumers.entry(uid).or_default() += 1;
+                }
                 answer.blocks_publishers = self.registry().blocks_publishers();
                 answer.listeners = nodes::listeners(self.settings());
             }

@@ -1,5 +1,7 @@
 //! `/api/queues`.
 
+use std::collections::BTreeMap;
+
 use chrono::{DateTime, SecondsFormat};
 use futures::future::try_join;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
@@ -8,6 +10,7 @@ use serde_json::{Value, json};
 
 use super::call::Call;
 use super::fields::{Fields, merged};
+use super::peers::{self, Question};
 use super::reply::{ApiError, Reply, Result};
 use super::{connections, figures};
 use crate::config::node_name;
@@ -15,7 +18,7 @@ use crate::message::AmqpMessage;
 use crate::statistics::{Figures, Subject};
 use crate::topology::keys::expiry_warning;
 use crate::topology::{
-    DeclaredQueue, PARALLEL_CALLS, PolicyTarget, QueueDeclaration, QueueStatus, Session, without_line_ends,
+    DeclaredQueue, PARALLEL_CALLS, QueueDeclaration, QueueStatus, Session, read_queue, without_line_ends,
 };
 
 pub(super) async fn answer(call: &Call<'_>, path: &[&str]) -> Result<Reply> {
@@ -83,9 +86,9 @@ pub(super) async fn read_all(session: &Session) -> Result<Vec<QueueInfo>> {
 }
 
 pub(super) async fn find(session: &Session, name: String) -> Result<Option<QueueInfo>> {
-    match session.client().admin().queue_info(&name).await {
+    match read_queue(session.client(), &name).await {
         Err(error) if error.is_queue_missing() => Ok(None),
-        other => Ok(Some(other?)),
+        other => Ok(Some(other?.base)),
     }
 }
 
@@ -132,29 +135,43 @@ async fn describe_all(call: &Call<'_>, queues: &[(&Session, QueueInfo)]) -> Resu
     }
     let counted = figures::read(call, &subjects).await;
     let cluster = call.gateway.callers().own().admin().status().await?;
+    let mut readers = BTreeMap::new();
+    if queues.iter().any(|(_, info)| DeclaredQueue::is_stream(&info.queue)) {
+        let (gateways, gaps) = peers::ask(call, &Question::Status { user: None }).await;
+        gaps.require_running_nodes(call).await?;
+        for (uid, count) in gateways.into_iter().flat_map(|gateway| gateway.stream_consumers) {
+            *readers.entry(uid).or_insert(0) += count;
+        }
+    }
     let described = queues.iter().zip(&counted).map(|((session, info), counted)| {
         let described = describe(call, session, info, counted);
-        if described["type"] == "quorum" {
-            merged(described, quorum_members(info, &cluster))
-        } else {
-            described
-        }
+        let of_type = match described["type"].as_str() {
+            Some("quorum") => json!({ "delivery_limit": delivery_limit(info) }),
+            Some("stream") => json!({
+                "consumers": readers.get(&info.queue.uid).unwrap_or(&0),
+                "message_stats": merged(described["message_stats"].clone(), figures::of_stream(counted)),
+            }),
+            _ => return described,
+        };
+        merged(merged(described, of_type), replicas(info, &cluster))
     });
     Ok(described.collect())
 }
 
-/// The members that only a quorum queue has.
-fn quorum_members(info: &QueueInfo, cluster: &ClusterStatus) -> Value {
+/// The native setting counts, even if an operator has changed it. RabbitMQ leaves out the first delivery.
+fn delivery_limit(info: &QueueInfo) -> Value {
+    let limit = info.queue.settings.max_deliveries.filter(|count| *count < u32::MAX);
+    limit.map_or(json!("unlimited"), |count| json!(count.saturating_sub(1)))
+}
+
+fn replicas(info: &QueueInfo, cluster: &ClusterStatus) -> Value {
     let shard = cluster.groups.iter().find(|group| group.group == info.queue.shard);
     let members = || shard.into_iter().flat_map(|group| &group.voter_nodes).copied();
     let is_online = |id: &u64| cluster.nodes.iter().any(|node| node.node == *id && node.reachable);
-    // The setting is in force even if an operator has changed it. RabbitMQ does not count the first delivery.
-    let limit = info.queue.settings.max_deliveries.filter(|count| *count < u32::MAX);
     json!({
         "leader": node_name(info.leader_node),
         "members": members().map(node_name).collect::<Value>(),
         "online": members().filter(is_online).map(node_name).collect::<Value>(),
-        "delivery_limit": limit.map_or(json!("unlimited"), |count| json!(count.saturating_sub(1))),
     })
 }
 
@@ -164,7 +181,7 @@ fn describe(call: &Call<'_>, session: &Session, info: &QueueInfo, counted: &Figu
     if declared.policy.is_empty() {
         declared.policy = session.policies().in_force_for_foreign(&info.queue);
     }
-    let target = PolicyTarget::Queue { is_quorum: declared.is_quorum };
+    let target = declared.policy_target();
     let policy = |is_operator| {
         session.policies().name_for(name, target, is_operator).filter(|_| !declared.policy.is_empty())
     };
@@ -178,6 +195,8 @@ fn describe(call: &Call<'_>, session: &Session, info: &QueueInfo, counted: &Figu
         "node": node_name(info.leader_node),
         "consumers": QueueStatus::of(info).consumers,
         "message_bytes": info.bytes,
+        "message_bytes_persistent": info.bytes,
+        "messages_persistent": info.ready.saturating_sub(info.delayed) + info.leased,
         "message_bytes_ready": ready_bytes,
         "message_bytes_unacknowledged": share_of_bytes(info, info.leased),
         "consumer_capacity": capacity,
@@ -210,7 +229,7 @@ fn share_of_bytes(info: &QueueInfo, count: u64) -> u64 {
 
 /// The property `timestamp` of the oldest ready message.
 async fn head_timestamp(session: &Session, info: &QueueInfo) -> Option<u64> {
-    DeclaredQueue::of(&info.queue).filter(|_| info.ready > info.delayed)?;
+    DeclaredQueue::of(&info.queue).filter(|declared| !declared.is_stream && info.ready > info.delayed)?;
     let peek = Peek {
         max_messages: 1,
         state: Some(MessageState::Ready),

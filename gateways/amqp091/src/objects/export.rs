@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 
 use phalanx_gateway::objects::Export;
 
-use super::{Result, bindings, counted, exchanges, hosts, policies, queues};
+use super::{Result, bindings, counted, exchanges, hosts, policies, queues, streams};
 use crate::topology::records::{Binding, Exchange};
-use crate::topology::{DeclaredQueue, Destination, Session, is_client_queue};
+use crate::topology::{DeclaredQueue, Destination, Session, is_client_queue, list_streams};
 
 /// Names in one line about what is left out.
 const NAMES_MAX: usize = 5;
@@ -29,6 +29,11 @@ pub(super) async fn all_of(session: &Session) -> Result<Export> {
             continue;
         }
         lasting.insert(Destination::Queue(queue.base.name));
+    }
+    for stream in list_streams(session.client(), session.features()).await? {
+        queue_definitions
+            .extend(DeclaredQueue::of_stream(&stream).map(|one| streams::definition(&stream, &one)));
+        lasting.insert(Destination::Queue(stream.base.name));
     }
     add_lasting_exchanges(&mut lasting, &exchanges, &bindings);
     let lasts = |exchange: &String| lasting.contains(&Destination::Exchange(exchange.clone()));

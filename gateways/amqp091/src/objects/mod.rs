@@ -14,6 +14,7 @@ mod route;
 mod send;
 mod source;
 mod spec;
+mod streams;
 
 use http::StatusCode;
 use phalanx_gateway::objects::{Action, Kind, ObjectError, ObjectId, Prerequisite, Section, Stored, Value};

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use phalanx_client::{Annotations, Extended, Queue, QueueSettings};
+use phalanx_client::{Annotations, Extended, Queue, QueueSettings, TopicSettings};
 use phalanx_gateway::catalog_objects::{OVERLAY_KEY, Overlay, SettingValues};
 use phalanx_gateway::objects::ObjectError;
 use serde_json::Value;
 
-use super::Result;
+use super::{Result, streams};
 use crate::management::fields::Fields;
 use crate::topology::{ANNOTATION, DeclaredQueue, Session};
 
@@ -18,10 +18,13 @@ pub(super) fn of(session: &Session, queue: &Extended<Queue>, declared: &Declared
     difference(implied(session, queue, declared), queue, &annotations)
 }
 
-pub(super) fn read(fields: &Fields) -> Result<Overlay> {
+pub(super) fn read(fields: &Fields, is_stream: bool) -> Result<Overlay> {
     let Some(json) = fields.0.get(OVERLAY_KEY) else { return Ok(Overlay::default()) };
     if json["annotations"].get(ANNOTATION).is_some() {
         return Err(ObjectError::Invalid(format!("only the gateway sets the annotation {ANNOTATION}")));
+    }
+    if is_stream {
+        return Overlay::parse(json, |setting| setting.is_of::<TopicSettings>() && !setting.is_fixed);
     }
     Overlay::parse(json, |setting| setting.is_of::<QueueSettings>() && !setting.is_fixed)
 }
@@ -33,6 +36,9 @@ pub(super) async fn apply(
     overlay: &Overlay,
     is_dry_run: bool,
 ) -> Result<Vec<String>> {
+    if DeclaredQueue::is_stream(queue) {
+        return Box::pin(streams::apply_overlay(session, &queue.name, overlay, is_dry_run)).await;
+    }
     let replaced = || ObjectError::Conflict("another protocol has just created the queue".to_owned());
     let mut settings = implied(session, queue, &DeclaredQueue::of(queue).ok_or_else(replaced)?);
     let mut annotations = queue.annotations.clone();

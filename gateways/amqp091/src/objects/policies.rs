@@ -30,8 +30,8 @@ pub(super) async fn describe(session: &Session, id: &ObjectId) -> Result<Detail>
     };
     let queues = session.queues().list().await?;
     for queue in &queues {
-        if let Some(DeclaredQueue { is_quorum, .. }) = DeclaredQueue::of(queue) {
-            consider("queue", Destination::Queue(queue.name.clone()), PolicyTarget::Queue { is_quorum });
+        if let Some(declared) = DeclaredQueue::of(queue) {
+            consider("queue", Destination::Queue(queue.name.clone()), declared.policy_target());
         } else if !session.policies().in_force_for_foreign(queue).is_empty() {
             let target = PolicyTarget::Queue { is_quorum: false };
             consider("queue, only its dead letters", Destination::Queue(queue.name.clone()), target);

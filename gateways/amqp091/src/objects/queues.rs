@@ -10,13 +10,11 @@ use serde_json::json;
 
 use super::{
     DEAD_LETTER_QUEUE, QUEUE, Result, arguments_text, bindings, exchange_id, features, id_of, overlay,
-    policies, spec,
+    policies, spec, streams,
 };
 use crate::codec::FieldTable;
 use crate::topology::records::KIND;
-use crate::topology::{
-    DeclaredQueue, Destination, PolicyTarget, QueueDeclaration, Session, dead_letter_queues,
-};
+use crate::topology::{DeclaredQueue, Destination, QueueDeclaration, Session, dead_letter_queues};
 
 const QUEUE_TYPE: &str = "x-queue-type";
 
@@ -24,11 +22,17 @@ const QUEUE_TYPE: &str = "x-queue-type";
 struct QueueInFile {
     durable: bool,
     auto_delete: bool,
+    is_stream: bool,
     arguments: FieldTable,
     overlay: Overlay,
 }
 
 pub(crate) fn owner_of(stored: &Stored, annotations: &Annotations) -> Option<Owner> {
+    if let Stored::Topic(name) = stored {
+        return DeclaredQueue::in_annotations(annotations)?
+            .is_stream
+            .then(|| Owner::new(QUEUE, name, Role::Whole));
+    }
     let Stored::Queue(name) = stored else { return None };
     // `~gateway.amqp.temp.` is of the gateway for AMQP 1.0, and as internal.
     if name.strip_prefix(KIND).is_some_and(|rest| rest.starts_with('.')) {
@@ -63,7 +67,7 @@ pub(super) async fn list(session: &Session, query: &Query) -> Result<Vec<Object>
 pub(super) async fn describe(session: &Session, id: &ObjectId) -> Result<Detail> {
     let queue = find(session, &id.name).await?;
     let declared = queue.as_ref().and_then(DeclaredQueue::of).ok_or_else(|| ObjectError::not_found(id))?;
-    let target = PolicyTarget::Queue { is_quorum: declared.is_quorum };
+    let target = declared.policy_target();
     let info = session.client().admin().extended().queue_info(&id.name).await?;
     let overrides = session.queues().overrides(&info.queue());
     let mut detail = Detail::new(object(session, &id.name, &declared))
@@ -118,7 +122,6 @@ pub(super) fn definition(session: &Session, queue: &Extended<Queue>, declared: &
 impl QueueInFile {
     fn read(session: &Session, wanted: &Definition) -> Result<Self> {
         let fields = spec::read(wanted, &["type", "durable", "auto_delete", "arguments", OVERLAY_KEY])?;
-        let overlay = overlay::read(&fields)?;
         let durable = fields.flag("durable")?.unwrap_or(true);
         let auto_delete = fields.flag("auto_delete")?.unwrap_or(false);
         let mut arguments = fields.table("arguments")?;
@@ -135,7 +138,8 @@ impl QueueInFile {
             }
             _ => {}
         }
-        Ok(Self { durable, auto_delete, arguments, overlay })
+        let is_stream = arguments.get(QUEUE_TYPE).and_then(|kind| kind.as_str()) == Some("stream");
+        Ok(Self { durable, auto_delete, is_stream, arguments, overlay: overlay::read(&fields, is_stream)? })
     }
 
     fn declaration(&self) -> QueueDeclaration<'_> {
@@ -152,6 +156,11 @@ pub(super) async fn footprint(session: &Session, wanted: &Definition) -> Result<
     let in_file = QueueInFile::read(session, wanted)?;
     let queues = session.queues();
     let current = queues.plan(&wanted.name, in_file.declaration()).await?;
+    if in_file.is_stream {
+        let implied = streams::implied(&queues.planned_stream(&wanted.name, in_file.declaration()));
+        let stored = Stored::Topic(wanted.name.clone());
+        return Ok(Footprint::new(in_file.overlay.planned_rows(stored, implied, current.is_none())));
+    }
     let implied = if let Some(queue) = &current
         && let Some(declared) = DeclaredQueue::of(queue)
     {
@@ -199,9 +208,10 @@ fn object(session: &Session, name: &str, declared: &DeclaredQueue) -> Object {
         ("auto-delete", declared.auto_delete),
         ("exclusive", declared.connection.is_some()),
     ];
-    let target = PolicyTarget::Queue { is_quorum: declared.is_quorum };
+    let target = declared.policy_target();
+    let stored = if declared.is_stream { Stored::Topic } else { Stored::Queue };
     Object::new(id_of(session, QUEUE, name))
-        .with_stored(Stored::Queue(name.to_owned()))
+        .with_stored(stored(name.to_owned()))
         .with_field("type", declared.type_name())
         .with_field("features", features(&flags))
         .with_field("policy", policies::in_force(session, name, target, false))

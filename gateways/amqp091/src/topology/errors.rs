@@ -3,6 +3,8 @@
 use std::fmt;
 
 use phalanx_client::Error;
+use phalanx_gateway::Features;
+use phalanx_levels::Feature;
 
 use crate::codec::SHORT_STRING_BYTES_MAX;
 pub(super) use crate::error::precondition_failed;
@@ -63,6 +65,14 @@ impl ObjectName<'_> {
             return Err(access_refused(format!("{kind} name '{name}' contains reserved prefix 'amq.*'")));
         }
         check_name(kind, name)
+    }
+
+    pub(super) fn require(self, features: &Features, feature: Feature) -> Result<()> {
+        if features.has(feature) {
+            return Ok(());
+        }
+        let level = feature.level();
+        Err(precondition_failed(format!("{self} needs feature level {level}: run `phalanx cluster upgrade`")))
     }
 }
 

@@ -6,6 +6,7 @@
 use std::sync::{Arc, Once};
 
 use phalanx_client::Client;
+use phalanx_gateway::log_reader::LogEnds;
 use phalanx_gateway::publish::{UNROUTED_TOPIC, UnroutedBooks};
 use phalanx_gateway::relay::{RelayFailures, RelayMemory};
 use phalanx_gateway::{Callers, Features};
@@ -16,7 +17,7 @@ use super::dead_letters::{self, DeadLetterRoutes};
 use super::delays::DelayQueue;
 use super::errors::{ObjectName, Result};
 use super::policies::PolicyApplier;
-use super::queues::{DeclaredQueue, ExclusiveOwners, LengthLimits, QueueStore};
+use super::queues::{DeclaredQueue, ExclusiveOwners, LengthLimits, QueueStore, as_queue, list_streams};
 use super::records::{KIND, RecordStore};
 use super::rights::CompiledPermissions;
 use super::routing::Router;
@@ -39,6 +40,7 @@ pub(super) struct VirtualHost {
     pub(super) delay_queue: DelayQueue,
     pub(super) unrouted: Arc<UnroutedBooks>,
     pub(super) tallies: HostTallies,
+    pub(super) log_ends: LogEnds,
     pub(super) features: Features,
     pub(super) length_limits: Arc<LengthLimits>,
     pub(super) policy_applier: PolicyApplier,
@@ -81,6 +83,7 @@ impl VirtualHost {
                 &callers,
                 &format!("amqp/{}", namespace_of(name).replace(' ', "%20")),
             ),
+            log_ends: LogEnds::new(client.clone(), None, closed.clone()),
             callers,
             client,
             records,
@@ -140,6 +143,11 @@ impl VirtualHost {
         let mut queues = self.client.admin().list_queues().await?;
         queues.retain(|queue| DeclaredQueue::of(queue).is_some() || queue.name.starts_with(KIND));
         for_each(queues, |queue| async move { self.queues.delete(&queue.name).await }).await?;
+        let streams = list_streams(&self.client, &self.features).await?;
+        for_each(streams, |stream| async move {
+            self.queues.delete_if(&as_queue(&stream), false, false).await.map(drop)
+        })
+        .await?;
         match self.client.admin().delete_topic(UNROUTED_TOPIC).await {
             Err(error) if error.is_queue_missing() => {}
             deleted => deleted?,

@@ -7,7 +7,7 @@
 //! | Folder | Job | In the gateway's name | In a caller's name |
 //! |---|---|---|---|
 //! | `records/` | what is stored, and this gateway's copy | `RecordStore` | |
-//! | `queues/` | declared and exclusive queues | `QueueStore`, `ExclusiveOwners` | `Queues` |
+//! | `queues/` | declared and exclusive queues, and streams | `QueueStore`, `ExclusiveOwners` | `Queues` |
 //! | `routing/` | which queues a message goes to | `Router` | `Exchanges`, `Bindings` |
 //! | `dead_letters/` | dead-letter exchanges | `DeadLetterRoutes`, `Forwarder` | |
 //! | `delays/` | delayed exchanges | `DelayQueue` | |
@@ -60,7 +60,7 @@ pub(crate) use pattern::NamePattern;
 pub(crate) use policies::{MISSES_QUEUES, PolicyTarget};
 pub(crate) use queues::{
     ANNOTATION, DeclaredQueue, DeclaredTimeout, DelayedRetry, QueueDeclaration, QueueStatus, RESUME,
-    is_client_queue,
+    is_client_queue, list_streams, read_queue,
 };
 pub(crate) use records::Destination;
 use records::{Entry, HostSettings};

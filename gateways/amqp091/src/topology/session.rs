@@ -5,6 +5,7 @@
 
 use std::ops::Deref;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use phalanx_client::Client;
 use phalanx_gateway::publish::{Sender, UnroutedBooks};
@@ -15,7 +16,7 @@ use super::RefusedMessages;
 use super::errors::Result;
 use super::host::VirtualHost;
 use super::policies::Policies;
-use super::queues::{ExclusiveOwner, Queues, is_client_queue};
+use super::queues::{ExclusiveOwner, Queues, is_client_queue, list_streams};
 use super::records::{Entry, HostSettings};
 use super::rights::CurrentPermission;
 use super::routing::{Bindings, Exchanges};
@@ -35,6 +36,8 @@ pub(crate) struct SessionState {
     /// The caller, for what its permission allows.
     pub(super) vouched: Caller,
     pub(super) permission: CurrentPermission,
+    /// Streams are read in the gateway's name, so the cluster cannot end such a consumer for lack of a right.
+    pub(super) reads_streams: AtomicBool,
     client: Client,
 }
 
@@ -66,6 +69,7 @@ impl Session {
             is_imported,
             vouched,
             permission,
+            reads_streams: AtomicBool::new(false),
             client,
         }))
     }
@@ -140,9 +144,11 @@ impl Session {
     /// Whether the virtual host has nothing of anybody, including what the caller may not see.
     pub(crate) async fn is_host_empty(&self) -> Result<bool> {
         let queues = self.host.client.admin().list_queues().await?;
+        let streams = list_streams(&self.host.client, self.features()).await?;
         self.host.records.sync().await?;
         let table = self.host.records.read();
-        Ok(!queues.iter().any(|queue| is_client_queue(&queue.name))
+        Ok(streams.is_empty()
+            && !queues.iter().any(|queue| is_client_queue(&queue.name))
             && table.entries.values().all(|stored| matches!(stored.entry, Entry::DeadLetterRoute(_))))
     }
 

@@ -54,7 +54,7 @@ class Broker:
 
 
 @contextmanager
-def rabbitmq(has_statistics=False):
+def rabbitmq(has_statistics=False, plugins=()):
     """Installs and starts the node, and yields it as a `Broker`. Statistics slow it down."""
     prefix = install.original("rabbitmq")
     port, api_port, metrics_port, peer_port, mapper_port = free_ports(5)
@@ -70,7 +70,7 @@ def rabbitmq(has_statistics=False):
     ports = [port, peer_port, mapper_port]
     with (
         tempfile.TemporaryDirectory() as home,
-        rabbitmq_node(prefix, Path(home), ports, PLUGINS, settings, ERLANG_FLAGS) as (_, server),
+        rabbitmq_node(prefix, Path(home), ports, [*PLUGINS, *plugins], settings, ERLANG_FLAGS) as (_, server),
     ):
         broker = Broker(port, api_port, metrics_port)
         wait_until("RabbitMQ accepts clients", lambda: server.poll() is not None or broker.accepts())

@@ -37,7 +37,7 @@ DIFFERENT = """
     overview.crypto_lib_version overview.message_stats.disk_* overview.object_totals.exchanges
     nodes.applications nodes.auth_mechanisms nodes.c* nodes.db_dir nodes.erlang_* nodes.exchange_types
     nodes.gc_* nodes.log_files nodes.metrics_gc_* nodes.net_ticktime nodes.proc_used* nodes.queue_*
-    nodes.run_queue *.consumer_timeout
+    nodes.run_queue *.consumer_timeout *.classic.messages_persistent *.single.messages_persistent
 """.split()
 
 
@@ -85,7 +85,8 @@ def publish(draw, channel, _node, queue):
 
 
 def get(draw, channel, _node, queue):
-    end = draw.choice(["automatic", "ack", "requeue", "reject", "keep"])
+    # RabbitMQ would count a channel that keeps a message of a quorum queue as its consumer.
+    end = draw.choice(["automatic", "ack", "requeue", "reject", "ack" if "x-queue-type" in QUEUES[queue] else "keep"])
     method, _, _ = channel.basic_get(queue, auto_ack=end == "automatic")
     if method and end == "ack":
         channel.basic_ack(method.delivery_tag)

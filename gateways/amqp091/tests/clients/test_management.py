@@ -24,12 +24,16 @@ def original():
 
 @pytest.fixture
 def cluster(phalanx):
-    with SecuredCluster(phalanx, gateway="amqp", gateway_config="management_listen = '127.0.0.1:{second_port}'") as nodes:
+    with SecuredCluster(
+        phalanx, gateway="amqp", gateway_config="management_listen = '127.0.0.1:{second_port}'"
+    ) as nodes:
         yield nodes
 
 
 def brokers_of(cluster):
-    return [Broker(cluster.gateway_ports[node], port, port, ADMINISTRATOR) for node, port in cluster.second_ports.items()]
+    return [
+        Broker(cluster.gateway_ports[node], port, port, ADMINISTRATOR) for node, port in cluster.second_ports.items()
+    ]
 
 
 def wait_until_same(read, original, ours):

@@ -2,13 +2,12 @@
 
 use std::time::Duration;
 
-use phalanx_gateway_amqp091::Settings;
 use phalanx_gateway_amqp091::codec::method::*;
 use phalanx_gateway_amqp091::codec::{FieldTable, FieldValue, Properties, write_method};
 use tokio::io::AsyncWriteExt as _;
 use tokio::time::sleep;
 
-use crate::support::{Fixture, TestClient, expect_method, from, start_management, table, to};
+use crate::support::{Fixture, TestClient, expect_method, from, table, to};
 
 /// Longer than the way of a dead letter.
 pub const FORWARDED: Duration = Duration::from_secs(5);

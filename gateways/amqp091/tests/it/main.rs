@@ -18,5 +18,6 @@ mod nacks;
 mod objects;
 mod outages;
 mod publishing;
+mod streams;
 mod support;
 mod transactions;

@@ -19,7 +19,7 @@ pub async fn call_with(api: &GatewayHandle, line: &str, body: Value) -> Value {
     let headers = ["host: broker.example:1", "authorization: Basic Z3Vlc3Q6Z3Vlc3Q="];
     let body = if body.is_null() { String::new() } else { body.to_string() };
     let response = api.http(&request.replacen(' ', " /api/", 1), &headers, &body).await;
-    assert_eq!(response.status().as_str(), status, "{line}: {}", response.body());
+    assert_eq!(response.status.to_string(), status, "{line}: {}", response.body());
     serde_json::from_str(response.body()).unwrap_or_default()
 }
 

@@ -60,7 +60,7 @@ pub fn start_management(native: &Client, settings: Settings) -> GatewayHandle {
     handle
 }
 
-pub struct TestGateway(GatewayHandle);
+pub struct TestGateway(pub GatewayHandle);
 
 impl Deref for TestGateway {
     type Target = GatewayHandle;

@@ -11,4 +11,7 @@ pub trait Listing: Send + Sync {
 
     /// Lists a link as a consumer until the result is dropped.
     fn add_receiver(&self, attach: &Attach, queue: &str, id: Id, is_exclusive: bool) -> Box<dyn Send + Sync>;
+
+    /// Does the same for a link that reads the stream with this uid.
+    fn add_stream_receiver(&self, attach: &Attach, stream: &str, uid: u64) -> Box<dyn Send + Sync>;
 }

@@ -6,6 +6,7 @@
 mod address;
 mod listing;
 pub mod retries;
+pub mod streams;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,6 +15,7 @@ use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use phalanx_amqp10_wire::{Map, Message as AmqpMessage};
 use phalanx_client::{Client, Message};
+use phalanx_gateway::log_reader::LogReader;
 use phalanx_gateway::{Caller, Credentials, LogLimit, LoginError, LoginOrigin, Scope};
 
 use crate::Error;
@@ -22,6 +24,7 @@ use crate::port::OpenClient;
 use crate::send::PendingTransfer;
 pub use address::{Address, decode_segment, encode_segment};
 pub use listing::Listing;
+use streams::StreamRequest;
 
 /// The queue in which the messages of a virtual host's delayed exchanges wait. [`Session::route`] may name
 /// it, and only the gateway's own client may send to it.
@@ -53,6 +56,8 @@ pub enum QueueRules {
 pub struct AttachedQueue {
     pub name: String,
     pub is_quorum: bool,
+    /// The uid of a stream, which only [`Session::read_stream`] can read.
+    pub stream_uid: Option<u64>,
     pub retry_delay: Option<RetryDelay>,
 }
 
@@ -111,6 +116,9 @@ pub trait Session: Send + Sync {
 
     /// Returns the queue to read.
     fn attach_receiver<'a>(&'a self, address: &'a Address, is_durable: bool) -> Response<'a, AttachedQueue>;
+
+    /// Begins to read a stream that [`Self::attach_receiver`] has returned.
+    fn read_stream<'a>(&'a self, name: &'a str, uid: u64, request: StreamRequest) -> Response<'a, LogReader>;
 
     /// Gives a receiver a new address for direct reply-to.
     fn attach_requester(&self) -> Response<'_, Replies>;

@@ -31,7 +31,8 @@ pub(super) async fn resolve(
         Err(error) => return rabbitmq::require_own_password(scope).and(Err(error)),
     };
     Box::pin(default_targets::follow(scope, address.name)).await?;
-    if let Node::Queue(name) = &node
+    // A stream is a topic.
+    if let Node::Queue(name) | Node::NativeTopic(name) = &node
         && let Some(declared) = Box::pin(rabbitmq::Node::of_own_queue(scope, name)).await?
     {
         return Ok(Resolved::RabbitMq(declared));

@@ -4,7 +4,7 @@ use phalanx_amqp10_wire::{Attach, Map, Source as Terminus};
 use phalanx_client::AccessAction;
 use phalanx_gateway_amqp10_kit::connection::Link;
 use phalanx_gateway_amqp10_kit::names::{Node, TEMPORARY_PREFIX, can_be_native};
-use phalanx_gateway_amqp10_kit::rabbitmq::AttachedQueue;
+use phalanx_gateway_amqp10_kit::rabbitmq::{Address as RabbitAddress, AttachedQueue};
 
 use super::resolve::{Resolved, resolve};
 use super::temporary::{self, TemporaryNode};
@@ -56,7 +56,10 @@ pub(crate) async fn source(scope: &Scope, link: &Link, reply: &mut Attach) -> Re
 }
 
 async fn named_source(scope: &Scope, link: &Link, terminus: &mut Terminus) -> Result<Source, Error> {
-    let filters = Filters::of(terminus)?;
+    let filters = match Filters::of(terminus) {
+        Ok(filters) => filters,
+        Err(refusal) => return Box::pin(stream_source(scope, link, terminus)).await?.ok_or(refusal),
+    };
     // An invalid selector is refused before anything is created.
     let selector = selector_for(scope, &filters, None).await?;
     let browses = is_browser(terminus);
@@ -118,6 +121,20 @@ async fn named_source(scope: &Scope, link: &Link, terminus: &mut Terminus) -> Re
     Ok(Source { queue: Some(queue), subscriber: Some(subscriber), temporary: None })
 }
 
+/// The source if it is a stream, which has filters of its own. This creates nothing.
+async fn stream_source(scope: &Scope, link: &Link, terminus: &mut Terminus) -> Result<Option<Source>, Error> {
+    let text = terminus.address.as_deref().unwrap_or_default();
+    let node = match rabbitmq::Node::find(scope, text, Some(NodeKind::Queue)).await? {
+        None => rabbitmq::Node::of_own_queue(scope, text).await?,
+        found => found,
+    };
+    let Some(node) = node.filter(rabbitmq::Node::follows_rabbitmq) else { return Ok(None) };
+    let Some(name) = node.address.queue().map(str::to_owned) else { return Ok(None) };
+    let node = rabbitmq::Node { address: RabbitAddress::Queue(name), ..node };
+    let source = rabbitmq_source(scope, link, terminus, node, String::new()).await?;
+    Ok(source.queue.as_ref().is_some_and(|queue| queue.stream_uid.is_some()).then_some(source))
+}
+
 async fn rabbitmq_source(
     scope: &Scope,
     link: &Link,
@@ -125,7 +142,7 @@ async fn rabbitmq_source(
     node: rabbitmq::Node,
     mut selector: String,
 ) -> Result<Source, Error> {
-    let AttachedQueue { name, is_quorum, retry_delay } =
+    let AttachedQueue { name, is_quorum, stream_uid, retry_delay } =
         node.attach_receiver(link, terminus.durable > 0).await?;
     let browses = is_browser(terminus);
     if node.is_older_queue() {
@@ -139,8 +156,16 @@ async fn rabbitmq_source(
     }
     decline_no_local(terminus);
     let rabbitmq = Some(node.into());
-    let queue =
-        SourceQueue { name, selector, browses, rabbitmq, is_quorum, retry_delay, ..SourceQueue::default() };
+    let queue = SourceQueue {
+        name,
+        selector,
+        browses,
+        rabbitmq,
+        is_quorum,
+        stream_uid,
+        retry_delay,
+        ..SourceQueue::default()
+    };
     Ok(Source { queue: Some(queue), ..Source::default() })
 }
 

@@ -78,7 +78,7 @@ pub(super) async fn serve(
 }
 
 /// The outcome of a copy changes nothing.
-async fn answer_events(scope: &Scope, link: &Link, flow: &Notify) {
+pub(super) async fn answer_events(scope: &Scope, link: &Link, flow: &Notify) {
     let mut events = Vec::new();
     while link.next_events(&mut events).await {
         for event in events.drain(..) {

@@ -5,6 +5,7 @@ mod browse;
 mod groups;
 mod outcomes;
 mod rejects;
+mod stream;
 mod tag;
 
 use std::sync::Arc;
@@ -88,6 +89,9 @@ async fn attach_and_serve(scope: &Scope, link: &mut Link) -> Result<(), Error> {
 async fn serve_source(scope: &Scope, link: &mut Link, reply: Attach, source: Source) -> Result<(), Error> {
     let mut leases = None;
     let result = match &source.queue {
+        Some(queue @ SourceQueue { stream_uid: Some(uid), rabbitmq: Some(node), .. }) => {
+            Box::pin(stream::serve(scope, link, reply, queue, (&*node.session, *uid))).await
+        }
         Some(queue) if queue.browses => Box::pin(browse::serve(scope, link, reply, queue)).await,
         Some(queue) => {
             let client = queue.client(scope, AccessAction::Receive);

@@ -2,6 +2,7 @@
 
 mod recreated;
 mod rules;
+mod streams;
 
 use std::time::Duration;
 

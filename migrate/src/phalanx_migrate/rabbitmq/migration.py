@@ -136,7 +136,11 @@ class RabbitMigration:
         movable = []
         for queue in declared:
             limit = _limit(queue, document, "delivery-limit") if queue.get("type") == "quorum" else None
-            if limit is None or limit >= DELIVERY_LIMIT_MIN or self._options.risk_delivery_limit:
+            if queue.get("type") == "stream":
+                report.problems.append(
+                    f"{_label(queue)}: the messages of a stream are not moved, because their offsets would change"
+                )
+            elif limit is None or limit >= DELIVERY_LIMIT_MIN or self._options.risk_delivery_limit:
                 movable.append(queue)
             else:
                 report.problems.append(

@@ -18,10 +18,13 @@ pub(crate) enum Place {
     Queue,
     /// A quorum queue, which also accepts every key of [`Self::Queue`].
     QuorumQueue,
+    /// A stream, which accepts only those keys of other queues that have no effect anyway.
+    Stream,
     Policy,
     Exchange,
     Binding,
     Consumer,
+    StreamConsumer,
 }
 
 /// Keys that are treated alike.
@@ -35,6 +38,8 @@ struct Keys {
 pub(crate) fn check_arguments(place: Place, arguments: &Arguments) -> Result<()> {
     for (name, value) in arguments {
         let checked = match (place, name.strip_prefix("x-")) {
+            (Place::Stream, Some(key)) if !fits_streams(key) => Err("it is not for streams".to_owned()),
+            (Place::Stream, Some(key @ "max-age")) => check_argument(key, value),
             (Place::Queue, Some(key)) if find(Place::QuorumQueue, key).is_some() => {
                 Err("it is only for quorum queues".to_owned())
             }
@@ -58,6 +63,19 @@ pub(crate) fn check_arguments(place: Place, arguments: &Arguments) -> Result<()>
         checked.map_err(|why| precondition_failed(format!("invalid arg '{name}': {why}")))?;
     }
     Ok(())
+}
+
+/// Whether a policy with this key can apply to a stream.
+pub(super) fn lets_policy_apply_to_streams(key: &str) -> bool {
+    // These have no effect here, but keep RabbitMQ from applying the policy's limits.
+    let is_of_queues = matches!(key, "queue-mode" | "queue-master-locator" | "target-group-size")
+        || key.starts_with("ha-") && key != "ha-sync-batch-size"
+        || key.starts_with("max-in-memory-");
+    fits_streams(key) && !is_of_queues
+}
+
+fn fits_streams(key: &str) -> bool {
+    find(Place::Stream, key).is_some() || (!changes_queues(key) && key != "phalanx-parts")
 }
 
 /// Why a queue with this `expires` stays for longer than in RabbitMQ.
@@ -132,11 +150,17 @@ mod tests {
     const TABLE_HEADER: &str = "| Key | Set on | Effect |\n|---|---|---|\n";
 
     fn row(keys: &Keys) -> String {
-        let prefix = if matches!(keys.places[0], Place::Queue | Place::QuorumQueue) { "x-" } else { "" };
+        let prefix = if matches!(keys.places[0], Place::Queue | Place::QuorumQueue | Place::Stream) {
+            "x-"
+        } else {
+            ""
+        };
         let names: Vec<_> = keys.names.iter().map(|name| format!("`{prefix}{name}`")).collect();
         let places = keys.places.iter().map(|place| match place {
             Place::Queue => "queue",
             Place::QuorumQueue => "quorum queue",
+            Place::Stream => "stream",
+            Place::StreamConsumer => "consumer of a stream",
             Place::Policy => "policy",
             Place::Exchange => "exchange",
             Place::Binding => "binding",

@@ -3,7 +3,7 @@
 use phalanx_gateway::SettingEffect::{AsInOriginal, Different, Irrelevant, Own, Refused};
 
 use super::Keys;
-use super::Place::{Binding, Consumer, Exchange, Policy, Queue, QuorumQueue};
+use super::Place::{Binding, Consumer, Exchange, Policy, Queue, QuorumQueue, Stream, StreamConsumer};
 
 const SEE_DIFFERENCES: &str = "see [what differs](#what-differs)";
 
@@ -44,7 +44,7 @@ pub(super) const TABLE: &[Keys] = &[
         effect: Different("see [delayed retry](#delayed-retry)"),
     },
     Keys { names: &["consumer-timeout"], places: &[Queue, Policy], effect: AsInOriginal },
-    Keys { names: &["queue-type"], places: &[Queue], effect: Different("`stream` is refused") },
+    Keys { names: &["queue-type"], places: &[Queue, Stream], effect: AsInOriginal },
     Keys { names: &["max-priority"], places: &[Queue], effect: Different("see [priorities](#priorities)") },
     Keys { names: &["single-active-consumer"], places: &[Queue], effect: Different(SEE_DIFFERENCES) },
     Keys {
@@ -82,14 +82,19 @@ pub(super) const TABLE: &[Keys] = &[
         effect: Irrelevant("a queue has the replicas of its shard"),
     },
     Keys {
-        names: &["max-age", "stream-max-segment-size-bytes"],
-        places: &[Queue],
-        effect: Refused("there are no streams"),
+        names: &["max-age", "max-length-bytes"],
+        places: &[Stream, Policy],
+        effect: Different("[retention](rabbitmq-streams.md#retention) is exact"),
     },
     Keys {
-        names: &["max-age", "stream-max-segment-size-bytes", "stream-filter-size-bytes"],
-        places: &[Policy],
-        effect: Irrelevant("they apply only to streams"),
+        names: &["stream-max-segment-size-bytes", "stream-filter-size-bytes"],
+        places: &[Stream, Policy],
+        effect: Irrelevant("retention and filters go by single messages"),
+    },
+    Keys {
+        names: &["max-age", "stream-max-segment-size-bytes"],
+        places: &[Queue],
+        effect: Refused("it is only for streams"),
     },
     Keys {
         names: &["federation-upstream", "federation-upstream-set", "federation-upstream-pattern"],
@@ -108,7 +113,12 @@ pub(super) const TABLE: &[Keys] = &[
     },
     Keys {
         names: &["x-stream-offset", "x-stream-filter", "x-stream-match-unfiltered"],
+        places: &[StreamConsumer],
+        effect: Different("see [reading a stream](rabbitmq-streams.md#read-a-stream)"),
+    },
+    Keys {
+        names: &["x-stream-offset", "x-stream-filter", "x-stream-match-unfiltered"],
         places: &[Consumer],
-        effect: Refused("there are no streams"),
+        effect: Refused("it is only for streams"),
     },
 ];

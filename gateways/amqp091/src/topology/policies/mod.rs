@@ -14,7 +14,7 @@ use super::Session;
 use super::arguments::Arguments;
 use super::errors::{Result, access_refused, check_name, precondition_failed};
 use super::keys::{changes_queues, is_of_federation};
-use super::queues::DeclaredQueue;
+use super::queues::{DeclaredQueue, follow_policies, list_streams};
 use super::records::{Entry, Policy, policy_key};
 pub(super) use applier::PolicyApplier;
 pub(super) use native_queues::DEAD_LETTER_KEYS;
@@ -177,7 +177,9 @@ impl<'a> Policies<'a> {
     /// Puts changed policies into effect now, instead of with the next sweep.
     pub(crate) async fn apply(self) -> Result<()> {
         let host = &self.session.host;
+        let streams = list_streams(&host.client, &host.features).await?;
         host.policy_applier.apply(host.client.admin().extended().list_queues().await?).await?;
+        follow_policies(host, streams).await?;
         host.records.wait_until_effective().await;
         Ok(())
     }

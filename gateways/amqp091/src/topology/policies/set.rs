@@ -3,9 +3,12 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
+use phalanx_gateway_amqp10_kit::rabbitmq::streams::parse_age;
+use serde_json::Value;
+
 use crate::topology::NamePattern;
 use crate::topology::arguments::Arguments;
-use crate::topology::keys::check_policy_key;
+use crate::topology::keys::{check_policy_key, lets_policy_apply_to_streams};
 use crate::topology::records::Policy;
 use crate::topology::routing::ALTERNATE_EXCHANGE;
 
@@ -19,6 +22,7 @@ const APPLY_TO: [&str; 6] = ["all", "exchanges", "queues", "classic_queues", "qu
 pub(crate) enum PolicyTarget {
     Exchange,
     Queue { is_quorum: bool },
+    Stream,
 }
 
 /// The policies of a virtual host, highest priority first.
@@ -31,6 +35,11 @@ impl Policy {
     }
 
     fn applies_to(&self, target: PolicyTarget) -> bool {
+        if matches!(target, PolicyTarget::Stream) {
+            // As in RabbitMQ. Otherwise a policy for queues would cut streams to its length.
+            return matches!(self.apply_to.as_str(), "all" | "queues" | "streams")
+                && self.definition.keys().all(|key| lets_policy_apply_to_streams(key));
+        }
         matches!(
             (self.apply_to.as_str(), target),
             ("all", _)
@@ -116,17 +125,31 @@ impl PolicySet {
         is_quorum: bool,
         level: u32,
     ) -> Arguments {
-        let policies =
-            [false, true].map(|is_operator| self.find(queue, PolicyTarget::Queue { is_quorum }, is_operator));
+        self.definition_for(queue, PolicyTarget::Queue { is_quorum }, level)
+    }
+
+    /// Like [`Self::definition_since`], for any type of queue.
+    pub(in crate::topology) fn definition_for(
+        &self,
+        queue: &str,
+        target: PolicyTarget,
+        level: u32,
+    ) -> Arguments {
+        let policies = [false, true].map(|is_operator| self.find(queue, target, is_operator));
         let mut definition = Arguments::new();
         let marked =
             policies.into_iter().flatten().filter(|policy| policy.set_at_level.unwrap_or(0) >= level);
         for (key, value) in marked.flat_map(|policy| &policy.definition) {
-            let limit = definition.get(key).and_then(|earlier| earlier.as_u64());
+            let amount = |value: &Value| {
+                value
+                    .as_u64()
+                    .or_else(|| Some(parse_age(value.as_str().filter(|_| key == "max-age")?)?.as_secs()))
+            };
+            let limit = definition.get(key).and_then(amount);
             let is_stricter = |other: u64, limit: u64| {
                 if key == "delayed-retry-min" { other > limit } else { other < limit }
             };
-            if limit.is_none_or(|limit| value.as_u64().is_some_and(|other| is_stricter(other, limit))) {
+            if limit.is_none_or(|limit| amount(value).is_some_and(|other| is_stricter(other, limit))) {
                 definition.insert(key.clone(), value.clone());
             }
         }

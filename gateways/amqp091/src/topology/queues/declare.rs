@@ -43,6 +43,9 @@ impl Queues<'_> {
         let host = &self.session.host;
         host.tallies.add(Event::QueueDeclared, 1);
         let wanted = self.wanted_queue(declaration);
+        if name.is_empty() && wanted.is_stream {
+            return Err(precondition_failed("Cannot declare a stream without a name"));
+        }
         if name.is_empty() {
             let name = format!(
                 "amq.gen-{}",
@@ -136,6 +139,14 @@ impl Queues<'_> {
         Ok(settings)
     }
 
+    /// A stream that [`Self::plan`] has accepted, with what the policies say now.
+    pub(crate) fn planned_stream(self, name: &str, declaration: QueueDeclaration<'_>) -> DeclaredQueue {
+        let declared = self.wanted_queue(declaration);
+        let policy =
+            self.session.host.records.read().policies.definition_for(name, declared.policy_target(), 0);
+        DeclaredQueue { policy, ..declared }
+    }
+
     /// The settings that follow from a declaration and its policies.
     pub(crate) fn implied_settings(self, name: &str, declared: &DeclaredQueue) -> Extended<QueueSettings> {
         let records = &self.session.host.records;
@@ -180,7 +191,16 @@ impl Queues<'_> {
             _ => self.session.settings.is_quorum_default && durable && !exclusive && !auto_delete,
         };
         let connection = exclusive.then(|| self.session.owner.id.clone());
-        DeclaredQueue { durable, auto_delete, is_quorum, connection, arguments, ..DeclaredQueue::default() }
+        let is_stream = arguments::text(&arguments, "x-queue-type") == Some("stream");
+        DeclaredQueue {
+            durable,
+            auto_delete,
+            is_quorum,
+            is_stream,
+            connection,
+            arguments,
+            ..DeclaredQueue::default()
+        }
     }
 
     /// `None`: the queue has just changed, or belongs to a connection that may have ended.
@@ -207,12 +227,18 @@ impl Queues<'_> {
         }
         if let Some(current) = current {
             wanted.check_equivalent(object, &current)?;
+            if current.is_stream {
+                return Ok(Some(QueueStatus::of(info)));
+            }
             if !Box::pin(self.check_overrides(&info.queue(), &current)).await? {
                 return Ok(None);
             }
             self.complete_queue(&info.queue, current).await?;
         } else {
             Box::pin(self.check_is_no_topic(&info.queue.name)).await?;
+            if wanted.is_stream {
+                return Err(precondition_failed(format!("{object} is of another protocol, and no stream")));
+            }
             if !Box::pin(self.declare_foreign(info, wanted)).await? {
                 return Ok(None);
             }
@@ -243,8 +269,11 @@ impl Queues<'_> {
         let admin = host.client.admin().declaring(declarations::queue(&declared));
         let admin = admin.extended();
         self.check_creation(name, &declared)?;
-        declared.set_at_level = host.length_limits.mark_for(&declared.arguments);
         host.records.sync_for(Instant::now()).await?;
+        if declared.is_stream {
+            return Box::pin(self.create_stream(name, declared)).await;
+        }
+        declared.set_at_level = host.length_limits.mark_for(&declared.arguments);
         declared.policy = host.records.read().policies.definition(name, declared.is_quorum);
         let settings = self.implied_settings(name, &declared);
         host.dead_letter_routes.create_transit_queue(&settings).await?;
@@ -280,6 +309,10 @@ impl Queues<'_> {
             return Err(access_refused(format!("queue name '{name}' has a prefix that Phalanx reserves")));
         }
         self.authorize_creation(name, declared)?;
+        if declared.is_stream {
+            self.session.host.queue(name).require(self.session.features(), Feature::Streams)?;
+            return keys::check_arguments(Place::Stream, &declared.arguments);
+        }
         // Only here, because a queue from an older version may have arguments that are refused now.
         let place = if declared.is_quorum { Place::QuorumQueue } else { Place::Queue };
         keys::check_arguments(place, &declared.arguments)

@@ -3,13 +3,14 @@
 use std::time::Duration;
 
 use phalanx_client::{Annotations, Extended, Overflow, Queue, QueueSettings};
+use phalanx_gateway_amqp10_kit::rabbitmq::streams::parse_age;
 use phalanx_levels::Feature;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::codec::SHORT_STRING_BYTES_MAX;
-use crate::error::{ReplyCode, ReplyError};
 use crate::limits::EXPIRATION_MS_MAX;
+use crate::topology::PolicyTarget;
 use crate::topology::arguments::{self, Arguments, type_name};
 use crate::topology::dead_letters::{transit_index, transit_queue};
 use crate::topology::errors::{ObjectName, Result, precondition_failed};
@@ -56,6 +57,8 @@ pub(crate) struct DeclaredQueue {
     pub(crate) durable: bool,
     pub(crate) auto_delete: bool,
     pub(crate) is_quorum: bool,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_stream: bool,
     /// The session that has the queue exclusively.
     pub(crate) connection: Option<String>,
     pub(crate) arguments: Arguments,
@@ -87,18 +90,20 @@ impl DeclaredQueue {
     }
 
     pub(crate) fn type_name(&self) -> &'static str {
-        if self.is_quorum { "quorum" } else { "classic" }
+        match self.policy_target() {
+            PolicyTarget::Stream => "stream",
+            PolicyTarget::Queue { is_quorum: true } => "quorum",
+            _ => "classic",
+        }
+    }
+
+    pub(crate) fn policy_target(&self) -> PolicyTarget {
+        if self.is_stream { PolicyTarget::Stream } else { PolicyTarget::Queue { is_quorum: self.is_quorum } }
     }
 
     pub(super) fn check_valid(&self, object: ObjectName<'_>) -> Result<()> {
         let invalid =
             |name: &str, why: &str| precondition_failed(format!("invalid arg '{name}' for {object}: {why}"));
-        if arguments::text(&self.arguments, "x-queue-type") == Some("stream") {
-            return Err(ReplyError::new(
-                ReplyCode::NotImplemented,
-                format!("{object}: streams are not supported"),
-            ));
-        }
         if let Some(value) = self.arguments.get("x-dead-letter-exchange").filter(|value| !value.is_string()) {
             let kind = type_name(value);
             return Err(precondition_failed(format!(
@@ -120,7 +125,7 @@ impl DeclaredQueue {
             ("exclusive-owner", self.connection.is_some()),
             ("non-durable", !self.durable),
         ];
-        match transient.into_iter().find(|(_, is_set)| self.is_quorum && *is_set) {
+        match transient.into_iter().find(|(_, is_set)| (self.is_quorum || self.is_stream) && *is_set) {
             Some((property, _)) => {
                 Err(precondition_failed(format!("invalid property '{property}' for {object}")))
             }
@@ -134,6 +139,10 @@ impl DeclaredQueue {
         }
         object.check_same("auto_delete", self.auto_delete, current.auto_delete)?;
         arguments::check_same(object, &KNOWN_ARGUMENTS, &self.arguments, &current.arguments)?;
+        if self.is_stream {
+            let names = ["x-max-age", "x-stream-max-segment-size-bytes"];
+            arguments::check_same(object, &names, &self.arguments, &current.arguments)?;
+        }
         object.check_same("x-queue-type", self.type_name(), current.type_name())
     }
 
@@ -289,6 +298,9 @@ impl DeclaredQueue {
 
 /// Checks a value of a policy, or of the argument with `x-` before this key. The error has RabbitMQ's words.
 pub(in crate::topology) fn check_argument(key: &str, value: &Value) -> Result<(), String> {
+    if key == "max-age" {
+        return value.as_str().and_then(parse_age).map(drop).ok_or_else(|| "invalid_max_age".to_owned());
+    }
     let is_integer = key.starts_with("max-")
         || matches!(key, "delayed-retry-min" | "delayed-retry-max")
         || matches!(key, "expires" | "message-ttl" | "delivery-limit" | "consumer-timeout" | "phalanx-parts");
@@ -315,7 +327,7 @@ pub(in crate::topology) fn check_argument(key: &str, value: &Value) -> Result<()
         ("overflow", Some("drop-head" | "reject-publish" | "reject-publish-dlx"))
         | ("dead-letter-strategy", Some("at-most-once" | "at-least-once"))
         | ("delayed-retry-type", Some("disabled" | "all" | "failed" | "returned"))
-        | ("queue-type", Some("classic" | "quorum" | "undefined")) => Ok(()),
+        | ("queue-type", Some("classic" | "quorum" | "stream" | "undefined")) => Ok(()),
         ("dead-letter-strategy", _) => Err("invalid_dlx_strategy".to_owned()),
         ("delayed-retry-type", _) => Err("invalid_delayed_retry_type".to_owned()),
         ("overflow", _) => Err("invalid_overflow".to_owned()),

@@ -14,6 +14,7 @@ mod quota;
 mod requirements;
 mod reserved;
 mod store;
+mod streams;
 
 use std::sync::Arc;
 
@@ -38,6 +39,8 @@ pub(super) use length_limit::LengthLimits;
 pub(super) use quota::{grow_share, release_share, within_quota};
 use store::Lookup;
 pub(super) use store::QueueStore;
+pub(super) use streams::{as_queue, follow_policies};
+pub(crate) use streams::{list_streams, read_queue};
 
 const LOOK_UP: &str = "amqp/queue.get";
 
@@ -51,6 +54,7 @@ pub(crate) struct QueueStatus {
     in_flight_count: u64,
     pub(crate) consumers: u32,
     pub(crate) is_quorum: bool,
+    pub(crate) is_stream: bool,
     pub(crate) auto_delete: bool,
     /// The queue's consumer timeout. Only [`Self::for_consumers`] sets it.
     pub(crate) timeout: Option<DeclaredTimeout>,
@@ -96,6 +100,7 @@ impl QueueStatus {
             in_flight_count: 0,
             consumers: 0,
             is_quorum: declared.as_ref().is_some_and(|declared| declared.is_quorum),
+            is_stream: declared.as_ref().is_some_and(|declared| declared.is_stream),
             timeout: None,
             retry: declared.as_ref().and_then(DelayedRetry::of),
             is_declared: declared.is_some(),
@@ -145,10 +150,13 @@ impl<'a> Queues<'a> {
         info.and_then(|info| DeclaredQueue::of(&info.queue)).is_some_and(|declared| declared.is_temporary())
     }
 
-    /// The queues that the caller may see, by name.
+    /// The queues and streams that the caller may see, by name.
     pub(crate) async fn list(self) -> Result<Vec<Queue>> {
         let mut queues = self.session.client().admin().list_queues().await?;
         queues.retain(|queue| is_client_queue(&queue.name));
+        let streams = list_streams(self.session.client(), self.session.features()).await?;
+        queues.extend(streams.iter().map(|stream| as_queue(stream)));
+        queues.sort_by(|left, right| left.name.cmp(&right.name));
         Ok(queues)
     }
 
@@ -161,6 +169,11 @@ impl<'a> Queues<'a> {
             self.is_audited_as_temporary(name).await,
         )?;
         let Some(mut info) = self.find_usable(name).await? else { return Ok(0) };
+        if (if_empty || if_unused) && DeclaredQueue::is_stream(&info.queue) {
+            return Err(precondition_failed(format!(
+                "{object} is a stream, whose deletion can have no condition"
+            )));
+        }
         // For the client, these dead letters have left already.
         if info.leaving > 0 {
             let left = wait_for_dead_letters(&self.session.host.client, name);

@@ -30,7 +30,9 @@ const DECLARABLE: [&str; 8] = [
 impl Queues<'_> {
     /// The native settings that differ from what the queue's arguments and policies say, with their values.
     pub(crate) fn overrides(self, queue: &Extended<Queue>) -> Arguments {
-        let Some(declared) = DeclaredQueue::of(queue) else { return Arguments::new() };
+        let Some(declared) = DeclaredQueue::of(queue).filter(|declared| !declared.is_stream) else {
+            return Arguments::new();
+        };
         let mut implied = self.implied_settings(&queue.name, &declared);
         implied.ttl = implied.ttl.map(|ttl| ttl.max(Duration::from_millis(1)));
         let implied = SettingValues::of(&implied);

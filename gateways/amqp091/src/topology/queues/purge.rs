@@ -4,7 +4,7 @@ use phalanx_client::{Admin, Error, MessageState, Peek, PurgeOptions, QueueInfo, 
 use phalanx_gateway_amqp10_kit::rabbitmq::retries;
 use phalanx_levels::Feature;
 
-use super::{DeclaredQueue, Queues};
+use super::{DeclaredQueue, QueueStatus, Queues};
 use crate::topology::errors::{Result, precondition_failed};
 use crate::topology::routing::DELAYED_KIND;
 
@@ -19,6 +19,7 @@ impl Queues<'_> {
         let host = &self.session.host;
         self.session.authorize_purge(name, "amqp/queue.purge")?;
         let info = self.usable(name).await?;
+        self.refuse_stream(&QueueStatus::of(&info), "queue.purge")?;
         // In RabbitMQ, messages beyond their delivery limit are gone already.
         let uncounted = if DeclaredQueue::of(&info.queue).is_some() { info.parked } else { 0 };
         // A delayed message may also arrive between this look and the purge.

@@ -93,6 +93,6 @@ fn set_share(settings: &mut Extended<QueueSettings>, bytes: u64) {
     settings.body_bytes_max = Some(own.unwrap_or(BODY_BYTES_MAX).min(bytes));
 }
 
-fn is_over_quota(error: &Error) -> bool {
+pub(super) fn is_over_quota(error: &Error) -> bool {
     matches!(error, Error::Other { reason, .. } if reason == "QUOTA_EXCEEDED")
 }

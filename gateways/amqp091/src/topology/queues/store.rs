@@ -8,7 +8,7 @@ use phalanx_gateway::{Features, LookupCache, Retention};
 use phalanx_levels::Feature;
 use tokio::time::Instant;
 
-use super::{DeclaredQueue, QueueStatus, is_client_queue};
+use super::{DeclaredQueue, QueueStatus, is_client_queue, read_queue};
 use crate::statistics::{Event, Tally};
 use crate::topology::errors::Result;
 use crate::topology::records::{Destination, Entry, RecordStore, StoredEntry, created_ms};
@@ -113,8 +113,16 @@ impl QueueStore {
     }
 
     /// Like [`Self::delete`], but spares a later queue of the name. `false`: a condition does not hold.
-    pub(super) async fn delete_if(&self, queue: &Queue, is_empty: bool, is_unused: bool) -> Result<bool> {
+    pub(in crate::topology) async fn delete_if(
+        &self,
+        queue: &Queue,
+        is_empty: bool,
+        is_unused: bool,
+    ) -> Result<bool> {
         let admin = self.client.admin().only_uid(queue.uid);
+        if DeclaredQueue::is_stream(queue) {
+            return self.delete_by(&queue.name, admin.delete_topic(&queue.name)).await;
+        }
         self.delete_by(&queue.name, admin.delete_queue_if(&queue.name, is_empty, is_unused)).await
     }
 
@@ -180,7 +188,7 @@ impl QueueStore {
     /// The queue as it is now. Does not count as a use of it.
     pub(in crate::topology) async fn info(&self, name: &str) -> Result<Option<Arc<Extended<QueueInfo>>>> {
         let read = || async {
-            match self.client.admin().extended().queue_info(name).await {
+            match read_queue(&self.client, name).await {
                 Ok(info) => Ok(Some(Arc::new(info))),
                 Err(error) if error.is_queue_missing() => Ok(None),
                 Err(error) => Err(error.into()),

@@ -8,6 +8,7 @@
 mod current;
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use phalanx_client::{AccessAction, Client};
 use phalanx_gateway::{Caller, Resource};
@@ -41,7 +42,11 @@ impl Session {
     pub(crate) async fn locked_out(&self, consumed: impl Fn() -> Vec<String>) {
         let may_consume =
             || consumed().iter().all(|queue| self.check_read(queue, "amqp/basic.consume").is_ok());
-        let is_checked_by_cluster = || !self.permission.has_existed && !self.caller.have_roles_changed();
+        let is_checked_by_cluster = || {
+            !self.permission.has_existed
+                && !self.caller.have_roles_changed()
+                && !self.reads_streams.load(Ordering::Relaxed)
+        };
         self.host
             .callers
             .wait_for_denial_of(&self.caller, || {

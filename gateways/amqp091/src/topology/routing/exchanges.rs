@@ -7,7 +7,7 @@ use tokio::time::Instant;
 use super::consistent_hash::{self, HASH_HEADER, HASH_PROPERTY};
 use super::redeclaration::redeclare;
 use super::router::{Route, alternate_of};
-use super::{ALTERNATE_EXCHANGE, DELAYED_KIND, DELAYED_TYPE, Matching};
+use super::{ALTERNATE_EXCHANGE, DELAYED_KIND, DELAYED_TYPE, Matching, federation};
 use crate::codec::{FieldTable, Properties, routing_key};
 use crate::statistics::Event;
 use crate::topology::errors::{ObjectName, Result, access_refused, precondition_failed};
@@ -156,14 +156,21 @@ impl<'a> Exchanges<'a> {
         }
         self.session.authorize_configure(object, DECLARE, auto_delete)?;
         object.check_new()?;
-        if Matching::of(&wanted) == Some(Matching::ConsistentHash) {
-            consistent_hash::check_arguments(&wanted.arguments)?;
-            if !host.features.has(Feature::ConsistentHash) {
+        match Matching::of(&wanted) {
+            Some(Matching::ConsistentHash) => {
+                consistent_hash::check_arguments(&wanted.arguments)?;
+                object.require(&host.features, Feature::ConsistentHash)?;
+            }
+            Some(Matching::FederationUpstream) if federation::hops_max(&wanted.arguments).is_none() => {
                 return Err(precondition_failed(format!(
-                    "{object} needs feature level {}: run `phalanx cluster upgrade`",
-                    Feature::ConsistentHash.level()
+                    "{object} needs a number as '{}'",
+                    federation::MAX_HOPS
                 )));
             }
+            Some(Matching::FederationUpstream) => {
+                object.require(&host.features, Feature::FederationUpstream)?
+            }
+            _ => {}
         }
         if let Some(alternate) = arguments::text(&wanted.arguments, ALTERNATE_EXCHANGE) {
             self.session.authorize(AccessAction::Receive, object, DECLARE)?;
@@ -273,6 +280,9 @@ fn check_equivalent(object: ObjectName<'_>, received: &Exchange, current: &Excha
     object.check_same("durable", received.durable, current.durable)?;
     object.check_same("auto_delete", received.auto_delete, current.auto_delete)?;
     object.check_same("internal", received.internal, current.internal)?;
+    if Matching::of(current) == Some(Matching::FederationUpstream) {
+        arguments::check_same(object, &[federation::MAX_HOPS], &received.arguments, &current.arguments)?;
+    }
     if Matching::of(current) == Some(Matching::ConsistentHash) {
         arguments::check_same(
             object,

@@ -12,6 +12,9 @@ pub(super) fn reason(matching: Option<Matching>, binding: &Binding, key: &str, t
         Some(Matching::Topic) => of_topic(&binding.routing_key, key),
         Some(Matching::Headers) => of_headers(&binding.arguments, table),
         Some(Matching::ConsistentHash) => "the hash chooses another binding".to_owned(),
+        Some(Matching::FederationUpstream) => {
+            "the message has made its hops, or has been downstream".to_owned()
+        }
         // A fanout takes every message.
         Some(Matching::Fanout) | None => "this node does not know the type of the exchange".to_owned(),
     }

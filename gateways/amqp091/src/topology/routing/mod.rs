@@ -4,6 +4,7 @@ mod bindings;
 mod consistent_hash;
 mod exchanges;
 mod explain;
+mod federation;
 mod headers;
 mod index;
 mod mismatch;
@@ -36,6 +37,7 @@ enum Matching {
     Topic,
     Headers,
     ConsistentHash,
+    FederationUpstream,
 }
 
 impl Matching {
@@ -48,6 +50,7 @@ impl Matching {
             "topic" => Some(Self::Topic),
             "headers" => Some(Self::Headers),
             "x-consistent-hash" => Some(Self::ConsistentHash),
+            federation::KIND if !is_delayed => Some(Self::FederationUpstream),
             _ => None,
         }
     }

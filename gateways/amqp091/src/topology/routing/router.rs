@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::{ALTERNATE_EXCHANGE, DELAYED_KIND, Matching, consistent_hash, headers, index};
+use super::{ALTERNATE_EXCHANGE, DELAYED_KIND, Matching, consistent_hash, federation, headers, index};
 use crate::codec::{FieldTable, Properties, routing_key};
 use crate::topology::arguments;
 use crate::topology::errors::{Result, precondition_failed};
@@ -177,11 +177,17 @@ fn follow<'a, 'k>(
         }
     };
     if let (Some(index), Some(matching)) = (table.by_source.get(&exchange.name), Matching::of(exchange)) {
-        route.depends_on_properties |= matches!(matching, Matching::ConsistentHash | Matching::Headers);
+        route.depends_on_properties |=
+            !matches!(matching, Matching::Direct | Matching::Topic | Matching::Fanout);
+        let headers = properties.headers.as_ref().unwrap_or(&NO_HEADERS);
         match matching {
             Matching::Direct => keys.flat_map(|key| index.equal_to(key)).for_each(visit),
             Matching::Topic => keys.for_each(|key| index.visit_matching(key, &mut visit)),
             Matching::Fanout => index.all().for_each(visit),
+            Matching::FederationUpstream if federation::passes(&exchange.arguments, headers) => {
+                index.all().for_each(visit)
+            }
+            Matching::FederationUpstream => {}
             Matching::ConsistentHash => {
                 if let Some(target) =
                     consistent_hash::choose(index, &exchange.arguments, exact_key, properties)
@@ -191,7 +197,6 @@ fn follow<'a, 'k>(
                 }
             }
             Matching::Headers => {
-                let headers = properties.headers.as_ref().unwrap_or(&NO_HEADERS);
                 index.all().filter(|target| headers::matches(&target.arguments, headers)).for_each(visit)
             }
         }

@@ -3,14 +3,16 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use phalanx_client::{Extended, Queue};
+use phalanx_client::{Extended, Queue, Topic};
 
 use crate::topology::errors::Result;
 use crate::topology::host::VirtualHost;
+use crate::topology::list_streams;
 use crate::topology::records::{Binding, Destination, Entry, StoredEntry, Table, created_ms};
 
 pub(in crate::topology) struct Inventory {
     pub(super) queues: Vec<Extended<Queue>>,
+    pub(super) streams: Vec<Extended<Topic>>,
     live: Vec<Arc<StoredEntry>>,
     /// Records whose queue or exchange is gone.
     pub(super) orphans: Vec<Arc<StoredEntry>>,
@@ -23,8 +25,10 @@ impl Inventory {
         host.records.sync().await?;
         let entries: Vec<_> = host.records.read().entries.values().cloned().collect();
         let queues = host.client.admin().extended().list_queues().await?;
-        let created: HashMap<&String, u64> =
+        let streams = list_streams(&host.client, &host.features).await?;
+        let mut created: HashMap<&String, u64> =
             queues.iter().map(|queue| (&queue.name, created_ms(queue))).collect();
+        created.extend(streams.iter().map(|stream| (&stream.name, phalanx_client::unix_ms(stream.created))));
         let table = host.records.read();
         let (live, orphans) = entries.into_iter().partition(|stored| match &stored.entry {
             Entry::Binding(binding) => {
@@ -41,11 +45,12 @@ impl Inventory {
             | Entry::GlobalParameter { .. }
             | Entry::DeletionProtection { .. } => true,
         });
-        Ok(Self { queues, live, orphans })
+        Ok(Self { queues, streams, live, orphans })
     }
 
     pub(in crate::topology) fn queue_names(&self) -> impl Iterator<Item = &str> {
-        self.queues.iter().map(|queue| queue.name.as_str())
+        let streams = self.streams.iter().map(|stream| stream.name.as_str());
+        self.queues.iter().map(|queue| queue.name.as_str()).chain(streams)
     }
 
     /// The table as it will be once the orphans are swept.

@@ -11,6 +11,7 @@ use std::time::Duration;
 use super::dead_letters::{Renewals, store_grants};
 use super::errors::Result;
 use super::host::VirtualHost;
+use super::queues::follow_policies;
 use super::records::Entry;
 pub(super) use inventory::Inventory;
 
@@ -51,8 +52,9 @@ impl Sweeper {
     async fn sweep(&mut self) -> Result<usize> {
         let host = &self.host;
         let mut tallied_uids = host.tallies.queue_uids();
-        let Inventory { queues, mut orphans, .. } = Inventory::read(host).await?;
+        let Inventory { queues, streams, mut orphans, .. } = Inventory::read(host).await?;
         queues.iter().for_each(|queue| _ = tallied_uids.remove(&queue.uid));
+        streams.iter().for_each(|stream| _ = tallied_uids.remove(&stream.uid));
         host.tallies.forget_queues(&tallied_uids);
         let found_now = orphans.iter().map(|stored| stored.version).collect();
         let found_before = std::mem::replace(&mut self.orphan_versions, found_now);
@@ -67,8 +69,9 @@ impl Sweeper {
         }
         host.records.remove_entries(removable).await?;
         host.owners.delete_abandoned_queues(&queues).await?;
-        let queue_count = queues.len();
+        let queue_count = queues.len() + streams.len();
         host.policy_applier.apply(queues).await?;
+        follow_policies(host, streams).await?;
         self.renewals.finish(host).await?;
         // Routes of earlier releases, rights that came later, and queues behind further exchanges.
         let dead_lettering = host.records.read().queues_with_declarer(None);

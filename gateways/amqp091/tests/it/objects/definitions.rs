@@ -80,7 +80,7 @@ async fn a_dry_run_refuses_what_the_real_run_refuses() {
         ("exchange", "y", json!({"typ": "topic"}), "typ"),
         ("queue", "q", json!({"arguments": {"note": 1}}), "inequivalent arg 'note'"),
         ("queue", "r", json!({"arguments": {"x-message-ttl": -1}}), "value_negative"),
-        ("queue", "r", json!({"type": "stream"}), "not supported"),
+        ("queue", "r", json!({"type": "stream", "durable": false}), "non-durable"),
         ("queue", "", json!({}), "1 to 255 bytes"),
         ("binding", "mine", json!({"source": "x", "destination": "q"}), r#"name = "x -> q""#),
         ("policy", "p", json!({"pattern": "("}), "Validation failed"),
