@@ -4,12 +4,12 @@ import program_generator
 from phalanx_harness.differential import Step, kind_of
 
 #: The share of programs with steady traffic. Single publishes hardly ever fall into the switch of a move.
-STREAMS_SHARE = 0.2
+STEADY_SHARE = 0.2
 PRIORITY_MAX_BELOW_10 = 31
 
 
 def generate(random):
-    if random.random() >= STREAMS_SHARE:
+    if random.random() >= STEADY_SHARE:
         return program_generator.generate(random)
     steps, target = random.choice([_ready_consumer, _rivals, _dead_letters])(random)
     # Large dead letters stay on their way for longer, where later ones could overtake them.
@@ -17,7 +17,7 @@ def generate(random):
     for _ in range(1 if target == "b" else random.randint(1, 3)):
         move = Step("disturb", "move", pick=f".{target}", to=random.randrange(2), beside=0, times=times, during=True)
         transfer = Step("disturb", "transfer", pick=random.randrange(60), during=True)
-        steps += [random.choice([move, move, move, transfer]), Step("stream", "a", target, **options)]
+        steps += [random.choice([move, move, move, transfer]), Step("publish_steadily", "a", target, **options)]
         steps.append(Step("settle", "ack", place=-1, multiple=True))
     return [*steps, Step("drain"), Step("dead_letters")]
 
@@ -53,7 +53,8 @@ def level(steps):
     """The features that upgrading.md lists under levels 10 and 11."""
     options = {name for step in steps for name in step.options}
     consumer_count = sum(step.verb in ("consume", "receive") for step in steps)
-    is_bounded = "stream" in (step.verb for step in steps) or not options.isdisjoint(["max_length", "max_length_bytes"])
+    is_steady = any(step.verb == "publish_steadily" for step in steps)
+    is_bounded = is_steady or not options.isdisjoint(["max_length", "max_length_bytes"])
     # Below level 11, a queue does not wait for its consumers after a move or a change of leader.
     if consumer_count > 1 or (consumer_count and is_bounded):
         return 11

@@ -23,24 +23,24 @@ OUTCOMES = {"ack": Delivery.ACCEPTED, "reject": Delivery.REJECTED, "requeue": De
 #: What `expired` and `scheduled` put into a message, in seconds. RabbitMQ heeds neither.
 PAST_S = 1_600_000_000
 FUTURE_S = int(time.time()) + 86_400
-STREAM_PAUSE_S = 0.005
-STREAM_COUNT_MIN = 10
-STREAM_COUNT_MAX = 3000
+STEADY_PAUSE_S = 0.005
+STEADY_COUNT_MIN = 10
+STEADY_COUNT_MAX = 3000
 
 
 class Session(TopologySteps):
     """The steps with messages. A `place` picks one of the deliveries or consumers that exist then."""
 
-    def __init__(self, host, run, stream_counts):
-        """`stream_counts` carries the length of each stream from Phalanx's session to RabbitMQ's."""
+    def __init__(self, host, run, steady_counts):
+        """`steady_counts` carries the number of steady publishes from Phalanx's session to RabbitMQ's."""
         super().__init__(host, run.name)
         self._surroundings = run.surroundings
-        self._stream_counts = stream_counts
+        self._steady_counts = steady_counts
         self._numbers = itertools.count()
         self._tags = (f"consumer{number}" for number in itertools.count())
         self._consumers = {}
         self._senders = {}
-        self._streamed = set()
+        self._steady = set()
         #: The open transaction: the numbers of its messages, the queues at that time, and what it settles.
         self._uncommitted = []
         self._targets = set()
@@ -69,8 +69,8 @@ class Session(TopologySteps):
     def expire(self, **options):
         return self.publish("", "timed", expiration="5", **options)
 
-    def stream(self, queue, target, size=LABEL_BYTES):
-        """Publishes steadily for as long as a disturbance lasts. A consumer of `target` must have room for all."""
+    def publish_steadily(self, queue, target, size=LABEL_BYTES):
+        """Publishes for as long as a disturbance lasts. A consumer of `target` must have room for all."""
         consumers = self.state.consumers_of(self.state.queues.get(target))
         if queue not in self.state.queues or not consumers:
             return SKIPPED
@@ -78,12 +78,12 @@ class Session(TopologySteps):
         channel = self.host.connection(0).channel()
         channel.call(Confirm.Select())
         count = 0
-        while self._streams_on(count):
+        while self._goes_on(count):
             count += 1
             self.state.published.append(number := next(self._numbers))
-            self._streamed.add(number)
+            self._steady.add(number)
             channel.send(Basic.Publish(0, "", self.named(queue)), *content(f"{self.run} {number}", size, {}, None))
-            time.sleep(STREAM_PAUSE_S)
+            time.sleep(STEADY_PAUSE_S)
             self.host.poll()
         confirms = {}
         while len(confirms) < count:
@@ -339,12 +339,12 @@ class Session(TopologySteps):
         self.state.published.append(number)
         self.affect(consumer for consumer in self.state.consumers if exchange or consumer.queue.name == key)
 
-    def _streams_on(self, count):
+    def _goes_on(self, count):
         if self.host.is_original:
-            return count < self._stream_counts[-1]
-        if count < STREAM_COUNT_MIN or (count < STREAM_COUNT_MAX and self._surroundings.is_disturbed()):
+            return count < self._steady_counts[-1]
+        if count < STEADY_COUNT_MIN or (count < STEADY_COUNT_MAX and self._surroundings.is_disturbed()):
             return True
-        self._stream_counts.append(count)
+        self._steady_counts.append(count)
         return False
 
     def _event_count(self):
@@ -399,8 +399,8 @@ class Session(TopologySteps):
         self._take(consumer, delivery, described)
 
     def _take(self, consumer, handle, message):
-        # A report has room for the numbers of a stream, but not for its messages.
-        is_brief = message["number"] in self._streamed and not message.get("redelivered")
+        # A report has room for the numbers of steady traffic, but not for its messages.
+        is_brief = message["number"] in self._steady and not message.get("redelivered")
         self.events.setdefault(consumer.tag, []).append(message["number"] if is_brief else message)
         self.state.take(message, handle, consumer.reader, consumer.queue, consumer)
 

@@ -49,8 +49,8 @@ class Comparison:
         hosts = self._borrow()
         run.surroundings.namespace = hosts[1].broker.vhost
         run.surroundings.keep_alive = lambda: [host.keep_alive() for host in hosts]
-        stream_counts = deque()
-        sides = [partial(_side, host, stream_counts) for host in hosts]
+        steady_counts = deque()
+        sides = [partial(_side, host, steady_counts) for host in hosts]
         has_crash = any(step.verb == "reconnect" for step in program)
         agree_s = CRASH_AGREE_S if has_crash else AGREE_S
         try:
@@ -90,8 +90,8 @@ class Comparison:
 
 
 @contextmanager
-def _side(host, stream_counts, run):
-    session = Session(host, run, stream_counts)
+def _side(host, steady_counts, run):
+    session = Session(host, run, steady_counts)
     try:
         yield session
     except GeneratorExit:
