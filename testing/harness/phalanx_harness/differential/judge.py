@@ -16,6 +16,14 @@ from .steps import Step
 OUTCOME_CHARACTERS_MAX = 2000
 
 
+class Seeded(Random):
+    """It tells its seed, so that a generator can add a theme without changing the programs of fixed seeds."""
+
+    def __init__(self, number: int) -> None:
+        super().__init__(number)
+        self.number = number
+
+
 @dataclass(frozen=True)
 class Known:
     """A difference that the manual states. It is counted, and fails no run."""
@@ -48,7 +56,7 @@ class Verdict:
 
 @dataclass(frozen=True)
 class Judge:
-    generate: Callable[[Random], Iterable[Step]]
+    generate: Callable[[Seeded], Iterable[Step]]
     compare: Comparison
     #: The page with the protocol's table of differences, from the root of the repository.
     page: str | Path
@@ -63,7 +71,7 @@ class Judge:
                 raise ValueError(f"the table of differences in {self.page} has no row for {missing}")
 
     def program(self, seed: int) -> list[Step]:
-        return list(self.generate(Random(seed)))
+        return list(self.generate(Seeded(seed)))
 
     def verdict(self, program: list[Step], run: Run) -> Verdict:
         verdict = Verdict()

@@ -6,12 +6,11 @@ import itertools
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass, replace
-from random import Random
 
 from ..cluster import NODES, Cluster
 from .disturbances import COHORT_SEEDS, FIRST_LEVELS, Interrupt, Level, draw, insert, kind_of, opening_of
 from .disturber import Disturber, Exposure
-from .judge import Judge, Verdict
+from .judge import Judge, Seeded, Verdict
 from .operations import Operations
 from .run import Run
 from .steps import Step
@@ -31,7 +30,7 @@ Labelled = tuple[str, list[Step]]
 class Disturbed:
     """What a protocol supplies to be judged on a disturbed cluster."""
 
-    generate: Callable[[Random], Iterable[Step]]
+    generate: Callable[[Seeded], Iterable[Step]]
     #: Makes a cluster with the gateway. It gets the other options of `Cluster`.
     cluster: Callable[..., Cluster]
     #: The judge for one cluster, which has started.
@@ -44,7 +43,7 @@ class Disturbed:
     kills: bool = False
 
     def program(self, seed: int) -> list[Step]:
-        return draw(seed, list(self.generate(Random(seed))), self.level, self.interrupt, self.kills)
+        return draw(seed, list(self.generate(Seeded(seed))), self.level, self.interrupt, self.kills)
 
 
 @dataclass(frozen=True)
