@@ -20,6 +20,12 @@ class Refused(Exception):
     """The broker has ended a channel or a link. The argument is the name of its error."""
 
 
+class ConnectionClosed(ConnectionError):
+    def __init__(self, method):
+        super().__init__(method.reply_text)
+        self.code = method.reply_code
+
+
 class Wire:
     """A socket whose input goes to the `_receive` of a subclass."""
 
@@ -140,7 +146,7 @@ class Channel:
 
     def _dispatch(self, method):
         if isinstance(method, spec.Connection.Close):
-            raise ConnectionError(method.reply_text)
+            raise ConnectionClosed(method)
         if isinstance(method, spec.Channel.Close):
             self.send(spec.Channel.CloseOk())
             self._end(ERRORS.get(method.reply_code, method.reply_code))

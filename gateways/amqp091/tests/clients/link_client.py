@@ -59,7 +59,7 @@ class LinkConnection(Wire):
 class Link:
     """Each has a session of its own, because RabbitMQ ends the session for some errors of a link."""
 
-    def __init__(self, connection, address, listener=None, properties=None):
+    def __init__(self, connection, address, listener=None, properties=None, filters=None):
         """With a `listener`, which gets each delivery and its message, it is a receiver."""
         self.connection = connection
         self._listener = listener
@@ -69,6 +69,8 @@ class Link:
         (link.source if listener else link.target).address = address
         link.snd_settle_mode = link.SND_UNSETTLED
         link.properties = properties
+        if filters:
+            link.source.filter.put_dict(filters)
         link.open()
         connection.links.append(self)
         self._wait(lambda: link.remote_source.address if listener else link.credit)

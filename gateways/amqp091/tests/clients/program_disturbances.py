@@ -1,7 +1,8 @@
 """What the programs add and must heed on a disturbed cluster."""
 
-import program_generator
 from phalanx_harness.differential import Step, kind_of
+from program_generator import STREAM, draws_stream, mixed_program
+from program_host import PREFETCH_MAX
 
 #: The share of programs with steady traffic. Single publishes hardly ever fall into the switch of a move.
 STEADY_SHARE = 0.2
@@ -9,15 +10,18 @@ PRIORITY_MAX_BELOW_10 = 31
 
 
 def generate(random):
+    has_stream = draws_stream(random)
     if random.random() >= STEADY_SHARE:
-        return program_generator.generate(random)
-    steps, target = random.choice([_ready_consumer, _rivals, _dead_letters])(random)
+        return mixed_program(random, has_stream)
+    kinds = [_stream] if has_stream else [_ready_consumer, _rivals, _dead_letters]
+    steps, source, target = random.choice(kinds)(random)
     # Large dead letters stay on their way for longer, where later ones could overtake them.
-    options, times = ({"size": 8_000}, random.choice([4, 6, 8])) if target == "b" else ({}, 1)
-    for _ in range(1 if target == "b" else random.randint(1, 3)):
+    options, times = ({"size": 8_000}, random.choice([4, 6, 8])) if source != target else ({}, 1)
+    for _ in range(1 if source != target else random.randint(1, 3)):
         move = Step("disturb", "move", pick=f".{target}", to=random.randrange(2), beside=0, times=times, during=True)
         transfer = Step("disturb", "transfer", pick=random.randrange(60), during=True)
-        steps += [random.choice([move, move, move, transfer]), Step("publish_steadily", "a", target, **options)]
+        steps.append(random.choice([move, move, move, transfer]))
+        steps.append(Step("publish_steadily", source, target, **options))
         steps.append(Step("settle", "ack", place=-1, multiple=True))
     return [*steps, Step("drain"), Step("dead_letters")]
 
@@ -29,7 +33,7 @@ def _ready_consumer(random):
     if 0 not in limit.values():
         limit |= {"overflow": random.choice(["drop-head", "drop-head", "reject-publish"])}
     consume = Step("consume", "one", "a", no_ack=random.random() < 0.3)
-    return [Step("queue", "a", **limit), consume], "a"
+    return [Step("queue", "a", **limit), consume], "a", "a"
 
 
 def _rivals(random):
@@ -38,7 +42,7 @@ def _rivals(random):
     options = {"single_active_consumer": True} if is_single else {}
     options |= random.choice([{}, {"auto_delete": True}, {"queue_type": "quorum"}])
     first = Step("consume", "one", "a", **({} if is_single else {"priority": 5}))
-    return [Step("queue", "a", **options), first, Step("consume", "other", "a")], "a"
+    return [Step("queue", "a", **options), first, Step("consume", "other", "a")], "a", "a"
 
 
 def _dead_letters(random):
@@ -46,11 +50,25 @@ def _dead_letters(random):
     route = {"dead_letter_exchange": random.choice(["", "", "x"]), "dead_letter_routing_key": "b"}
     source = Step("queue", "a", message_ttl=random.choice([5, 100, 300]), **route)
     target = [Step("queue", "b"), Step("exchange", "x", "fanout"), Step("bind", "x", "b", "")]
-    return [*target, source, Step("consume", "one", "b")], "b"
+    return [*target, source, Step("consume", "one", "b")], "a", "b"
+
+
+def _stream(random):
+    """A consumer follows a stream, and must get each offset once."""
+    consume = Step("consume", "one", STREAM, PREFETCH_MAX)
+    receive = Step("receive", "link", STREAM, PREFETCH_MAX)
+    steps = [Step("queue", STREAM, queue_type="stream"), random.choice([consume, consume, receive])]
+    if random.random() < 0.6:
+        return steps, STREAM, STREAM
+    route = {"dead_letter_exchange": random.choice(["", "", "to-stream"]), "dead_letter_routing_key": STREAM}
+    source = Step("queue", "a", message_ttl=random.choice([5, 100, 300]), **route)
+    return [*steps, Step("bind", "to-stream", STREAM, ""), source], "a", STREAM
 
 
 def level(steps):
     """The features that upgrading.md lists under levels 10 and 11."""
+    if any(step.options.get("queue_type") == "stream" for step in steps):
+        return 11
     options = {name for step in steps for name in step.options}
     consumer_count = sum(step.verb in ("consume", "receive") for step in steps)
     is_steady = any(step.verb == "publish_steadily" for step in steps)

@@ -4,10 +4,11 @@ from frame_client import Connection
 from link_client import LinkConnection
 from phalanx_harness import wait_until
 from pika.spec import Basic, Confirm, Exchange, Queue
-from program_messages import describe
+from program_messages import OFFSET, describe
 
 #: They outlast the programs, which leave them empty.
 EXPIRING = {"brief": {"x-message-ttl": 5}, "timed": {}}
+PREFETCH_MAX = 65_535
 
 
 class Host:
@@ -29,6 +30,7 @@ class Host:
         call(Exchange.Declare(exchange="by-key", type="topic"))
         for pattern in ["red.#", "*.b"]:
             call(Queue.Bind(queue="dead", exchange="by-key", routing_key=pattern))
+        call(Exchange.Declare(exchange="to-stream", type="fanout"))
         call(Basic.Consume(queue="dead", no_ack=True))
         if is_original:
             call(Queue.Declare(queue="fence", durable=True, arguments={"x-queue-type": "quorum"}))
@@ -57,6 +59,21 @@ class Host:
     def await_quorum_queues(self):
         """RabbitMQ's quorum queues share one log, so this command is written after all earlier ones."""
         self._channel.call(Basic.Get(queue="fence", no_ack=True))
+
+    def stream_length(self, name, has_messages):
+        """Also brings a stream of RabbitMQ to rest, unless it seems empty.
+
+        A new consumer gets nothing until the stream's writer has finished its earlier work.
+        """
+        deliveries = []
+        channel = self._channel.connection.channel(deliveries.append)
+        channel.call(Basic.Qos(prefetch_count=PREFETCH_MAX))
+        channel.call(Basic.Consume(queue=name, arguments={OFFSET: "last"}))
+        channel.connection.wait(lambda: deliveries or not has_messages)
+        for _ in range(2):
+            channel.call(Queue.Declare(queue="dead", passive=True))
+        channel.close()
+        return deliveries[-1].properties.headers[OFFSET] + 1 if deliveries else 0
 
     def await_dead_letters(self):
         for queue in [*EXPIRING, "dead"]:

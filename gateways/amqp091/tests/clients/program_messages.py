@@ -1,12 +1,18 @@
 """The messages of random programs, and what is compared of them. Each has its run and number as a label."""
 
+import time
 import zlib
 
 import proton
 from pika import BasicProperties
-from program_generator import DEAD_LETTER_KEY
+from program_generator import DEAD_LETTER_KEY, STREAM
 
+OFFSET = "x-stream-offset"
+FILTER_VALUE = "x-stream-filter-value"
 LABEL_BYTES = 20
+#: What `expired` and `scheduled` put into a message, in seconds. RabbitMQ heeds neither.
+PAST_S = 1_600_000_000
+FUTURE_S = int(time.time()) + 86_400
 #: The class, the weight and the size of the body, which share a frame with the properties.
 CONTENT_HEADER_BYTES = 12
 #: Its length divides no frame's, so frames in a wrong order change the checksum.
@@ -43,8 +49,15 @@ def describe(method):
         # RabbitMQ moves a key to the end if `BCC` repeats it.
         death["routing-keys"].sort(key=repr)
     # RabbitMQ 4.2 keeps `CC` when a dead letter gets another routing key.
-    if method.routing_key == DEAD_LETTER_KEY:
+    is_for_stream = "x-death" in headers and method.routing_key[-2:] == f".{STREAM}"
+    if method.routing_key == DEAD_LETTER_KEY or is_for_stream:
         headers.pop("CC", None)
+    if OFFSET in headers:
+        # RabbitMQ stores a stream's messages in the form of AMQP 1.0, in which each is durable or not.
+        fields.setdefault("delivery_mode", 1)
+        # That form also gets back the time to live that a dead letter has lost.
+        if "x-death" in headers:
+            fields.pop("expiration", None)
     return _identity(method.properties.message_id, method.body) | {
         "exchange": method.exchange,
         "key": method.routing_key,
@@ -59,6 +72,10 @@ def describe_transfer(message, is_quorum):
     """A message of AMQP 1.0."""
     annotations = _brief(message.annotations or {})
     fields = ["first_acquirer", "priority", "durable", "ttl"]
+    if deaths := annotations.get("x-opt-deaths"):
+        annotations["x-opt-deaths"] = list(map(_describe_death, deaths))
+        # Only streams give dead letters to links. RabbitMQ's show them as new, with their first time to live.
+        fields = ["priority", "durable"]
     # RabbitMQ's classic queues count no deliveries.
     if is_quorum:
         fields.append("delivery_count")
@@ -67,6 +84,11 @@ def describe_transfer(message, is_quorum):
         | {name: getattr(message, name) for name in fields}
         | {"properties": _brief(message.properties or {}), "annotations": annotations}
     )
+
+
+def _describe_death(death):
+    kept = {str(name): value for name, value in death.items() if not name.endswith("-time")}
+    return kept | {"routing-keys": sorted(death["routing-keys"])}
 
 
 def _identity(message_id, body):

@@ -6,7 +6,7 @@ from frame_client import Refused
 from phalanx_harness import wait_until
 from phalanx_harness.differential import Eventually
 from pika.spec import Queue
-from program_generator import EXCHANGES, LINKS, QUEUES
+from program_generator import EXCHANGES, LINKS, QUEUES, STREAM
 from program_state import State
 
 
@@ -39,6 +39,8 @@ class Observer:
         except Refused as refusal:
             reply = str(refusal)
         self.forget_ended()
+        if not isinstance(reply, Eventually):
+            self.affected |= self.state.streams
         if not self.affected:
             return reply
         if self.host.is_original:
@@ -46,7 +48,7 @@ class Observer:
         return Eventually(partial(self._look, reply))
 
     def named(self, name):
-        return f"{self.run}.{name}" if name in QUEUES + EXCHANGES else name
+        return f"{self.run}.{name}" if name in [*QUEUES, STREAM, *EXCHANGES] else name
 
     def affect(self, uses):
         self.affected.update(use.queue.name for use in uses)
@@ -77,8 +79,15 @@ class Observer:
             self._counts(queue.name)
             if queue.is_abandoned:
                 wait_until("RabbitMQ has deleted the queue", lambda: self._counts(queue.name) == "NOT_FOUND")
+            if queue.is_stream and queue.name not in self.state.queues:
+                wait_until("RabbitMQ has ended the consumers", partial(self._has_no_consumers, queue))
         if any(queue.is_quorum for queue in queues):
             self.host.await_quorum_queues()
+
+    def _has_no_consumers(self, queue):
+        self.host.poll()
+        self.forget_ended()
+        return not self.state.consumers_of(queue)
 
     def _look(self, reply):
         counts = [self._counts(name) for name in sorted(self.affected)]
@@ -99,6 +108,12 @@ class Observer:
             if str(refusal) == "NOT_FOUND":
                 self.state.queues.pop(name, None)
             return str(refusal)
+        if queue and queue.is_stream:
+            # RabbitMQ counts the messages of a stream only every few seconds.
+            if self.host.is_original:
+                counts.message_count = self.host.stream_length(self.named(name), queue.length > 0)
+            queue.length = counts.message_count
+            return {"ready": queue.length, "consumers": counts.consumer_count}
         # A quorum queue of RabbitMQ counts everybody who holds a message as a consumer, and none on standby.
         if queue and queue.is_quorum and (queue.is_single_active or self.state.has_other_holder(queue)):
             return {"ready": counts.message_count}
@@ -109,7 +124,7 @@ class Observer:
         if self.host.is_original or not self.checks_held:
             return 0
         count = 0
-        for name in self.affected & self.state.queues.keys():
+        for name in self.affected & self.state.queues.keys() - self.state.streams:
             path = f"queues/{self.host.broker.vhost}/{self.named(name)}?columns=messages_unacknowledged"
             counted = self.host.broker.api("GET", path)[1].get("messages_unacknowledged", 0)
             count += abs(counted - sum(held.queue is self.state.queues[name] for held in self.state.held))

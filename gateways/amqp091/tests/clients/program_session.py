@@ -11,8 +11,19 @@ from phalanx_harness import wait_until
 from phalanx_harness.differential import Eventually, Inconclusive
 from pika.spec import Basic, Confirm, Queue, Tx
 from program_generator import LINKS
-from program_messages import LABEL_BYTES, content, describe, describe_transfer, message_of
+from program_host import PREFETCH_MAX
+from program_messages import (
+    FILTER_VALUE,
+    FUTURE_S,
+    LABEL_BYTES,
+    PAST_S,
+    content,
+    describe,
+    describe_transfer,
+    message_of,
+)
 from program_state import Consumer, Declared
+from program_streams import Reading
 from program_topology import TopologySteps
 from proton import Delivery, int32, symbol, timestamp
 
@@ -20,9 +31,6 @@ from proton import Delivery, int32, symbol, timestamp
 CONNECTIONS = {"one": 0, "two": 0, "tx": 0, "other": 1, "last": 0}
 SKIPPED = "skipped"
 OUTCOMES = {"ack": Delivery.ACCEPTED, "reject": Delivery.REJECTED, "requeue": Delivery.RELEASED}
-#: What `expired` and `scheduled` put into a message, in seconds. RabbitMQ heeds neither.
-PAST_S = 1_600_000_000
-FUTURE_S = int(time.time()) + 86_400
 STEADY_PAUSE_S = 0.005
 STEADY_COUNT_MIN = 10
 STEADY_COUNT_MAX = 3000
@@ -48,12 +56,14 @@ class Session(TopologySteps):
         #: The keys of its messages to the default exchange that named no queue.
         self._missing = set()
 
-    def publish(self, exchange, key, size=LABEL_BYTES, frame_room=None, tx=False, **fields):
+    def publish(self, exchange, key, size=LABEL_BYTES, frame_room=None, tx=False, filter_value=None, **fields):
         """With `frame_room`, the properties leave so many bytes of the announced frame size."""
         if tx and exchange and exchange not in self.exchanges and not self.state.can_close("tx"):
             return SKIPPED
         channel = self._channel("tx") if tx else self.host.channel()
         number = next(self._numbers)
+        if filter_value is not None:
+            fields["headers"] = fields.get("headers", {}) | {FILTER_VALUE: filter_value}
         frame_bytes = None if frame_room is None else channel.connection.payload_bytes_max - frame_room
         method = Basic.Publish(0, self.named(exchange), self.named(key), mandatory=True)
         channel.send(method, *content(f"{self.run} {number}", size, fields, frame_bytes))
@@ -92,11 +102,14 @@ class Session(TopologySteps):
                 confirms.setdefault(tag, reply.NAME)
         channel.close()
         refused = sorted(tag for tag, name in confirms.items() if name != Basic.Ack.NAME)
-        if self.host.is_original:
+        # A stream's reader can be megabytes behind, and a look takes only what the socket holds.
+        if self.host.is_original or target in self.state.streams:
             wait_until("all have arrived", lambda: self._event_count() + len(refused) >= count)
         return {"refused": refused}
 
-    def transfer(self, exchange, key, size=LABEL_BYTES, padding=0, expired=False, scheduled=False, **fields):
+    def transfer(
+        self, exchange, key, size=LABEL_BYTES, padding=0, expired=False, scheduled=False, filter_value=None, **fields
+    ):
         """Publishes over AMQP 1.0."""
         address = f"/exchanges/{self.named(exchange)}/{key}" if exchange else f"/queues/{self.named(key)}"
         # A link ends at some time after its queue, so each life of a queue gets another.
@@ -108,6 +121,8 @@ class Session(TopologySteps):
             fields["expiry_time"] = PAST_S
         if scheduled:
             fields["annotations"] = {symbol("x-opt-delivery-time"): timestamp(1000 * FUTURE_S)}
+        if filter_value is not None:
+            fields["annotations"] = fields.get("annotations", {}) | {symbol(FILTER_VALUE): filter_value}
         self._note_published(number := next(self._numbers), exchange, key)
         outcome = sender.send(message_of(f"{self.run} {number}", size, fields))
         if outcome == "ACCEPTED":
@@ -115,27 +130,36 @@ class Session(TopologySteps):
         return outcome
 
     def get(self, reader, queue, no_ack=False):
+        if queue in self.state.streams:
+            return self.try_apart(Basic.Get(queue=self.named(queue), no_ack=no_ack))
         declared = self.state.queues.get(queue)
         if (declared and declared.refuses_get) or not (self._is_open_to(reader, queue) or self.state.can_close(reader)):
             return SKIPPED
         return self._get(self._channel(reader), queue, None if no_ack else reader)
 
-    def consume(self, reader, queue, prefetch=0, **options):
-        """The options are those of a `Consumer`."""
+    def consume(self, reader, queue, prefetch=0, reading=None, **options):
+        """The options are those of a `Consumer`. For a stream, `reading` has those of a `Reading`."""
         consumer = self._consumer(next(self._tags), reader, queue, **options)
         is_refused = not self._is_open_to(reader, queue) or self.state.is_exclusion(consumer)
+        arguments = {"x-priority": consumer.priority} if consumer.priority else {}
+        if consumer.queue.is_stream:
+            is_refused = not prefetch or consumer.priority
+            arguments |= Reading(**reading or {}).arguments(consumer.queue)
+        flags = {"no_ack": consumer.no_ack, "exclusive": consumer.exclusive}
+        qos = Basic.Qos(prefetch_count=prefetch)
+        consume = Basic.Consume(0, self.named(queue), consumer.tag, arguments=arguments, **flags)
+        if consumer.queue.is_stream and consumer.no_ack:
+            return self.try_apart(qos, consume)
         if not self.state.can_add(consumer) or (is_refused and not self.state.can_close(reader)):
             return SKIPPED
         self.affected.add(queue)
         channel = self._channel(reader)
-        channel.call(Basic.Qos(prefetch_count=prefetch))
-        flags = {"no_ack": consumer.no_ack, "exclusive": consumer.exclusive}
-        arguments = {"x-priority": consumer.priority} if consumer.priority else {}
-        channel.call(Basic.Consume(0, self.named(queue), consumer.tag, arguments=arguments, **flags))
+        channel.call(qos)
+        channel.call(consume)
         self.state.consumers.append(consumer)
 
-    def receive(self, link, queue, credit, priority=0, drain=False):
-        """Grants credit over AMQP 1.0. `queue` and `priority` count only if the link is not attached yet."""
+    def receive(self, link, queue, credit, priority=0, drain=False, reading=None):
+        """Grants credit over AMQP 1.0. Only `credit` and `drain` count if the link is attached already."""
         if link not in self.readers:
             consumer = self._consumer(link, link, queue, priority=priority)
             # RabbitMQ reports exclusive use as an internal error.
@@ -143,15 +167,15 @@ class Session(TopologySteps):
                 return SKIPPED
             properties = {symbol("rabbitmq:priority"): int32(priority)} if priority else None
             listener = partial(self._on_transfer, consumer)
-            self.readers[link] = Link(
-                self.host.connection("links"), f"/queues/{self.named(queue)}", listener, properties
-            )
+            filters = Reading(**reading or {}).filters(consumer.queue) if consumer.queue.is_stream else None
+            address = f"/queues/{self.named(queue)}"
+            self.readers[link] = Link(self.host.connection("links"), address, listener, properties, filters)
             self.state.consumers.append(consumer)
         declared = self._consumers[link].queue
         self.affected.add(declared.name)
         # Nothing tells when credit has reached the queue, so none is left where that decides an outcome.
         is_contended = self.state.is_limited(declared) or len(self.state.consumers_of(declared)) > 1
-        self.readers[link].grant(credit, drain or is_contended)
+        self.readers[link].grant(credit, drain or (is_contended and not declared.is_stream))
         self.round_trip(link)
 
     def cancel(self, place=0, redeclare=False):
@@ -172,17 +196,14 @@ class Session(TopologySteps):
 
     def settle(self, how, place=0, multiple=False, modified=None):
         """On a link, `modified` chooses that outcome, and has the options of `_dispose`."""
-        # Deliveries of different queues or readers arrive in any order.
-        unsettled = sorted(
-            (one for one in self.state.held if not one.staged), key=lambda one: (one.reader, one.queue.name)
-        )
+        unsettled = sorted((one for one in self.state.held if not one.staged), key=lambda one: one.source)
         if not unsettled:
             return SKIPPED
         chosen = [last := unsettled[place % len(unsettled)]]
         reader = last.reader
         if multiple and reader not in LINKS:
             chosen = [held for held in self.state.held_by(reader) if not held.staged]
-            if all(held.queue is last.queue for held in chosen):
+            if all(held.queue is last.queue and held.source == last.source for held in chosen):
                 chosen = chosen[: chosen.index(last) + 1]
         if not self.state.can_settle(chosen, how):
             return SKIPPED
@@ -265,7 +286,7 @@ class Session(TopologySteps):
             return
         self.affected.update(self.state.queues)
         self.rollback()
-        for queue in self.state.queues:
+        for queue in sorted(self.state.queues.keys() - self.state.streams):
             self.purge(queue) if self._is_open_to("last", queue) else None
         # From the lowest priority up, so that no other consumer takes over.
         for consumer in sorted(self.state.consumers[::-1], key=lambda one: one.priority):
@@ -288,12 +309,14 @@ class Session(TopologySteps):
         self.host.reconnect()
 
     def drain(self):
-        """Takes all that is ready. Nothing else may be left but what the clients hold."""
+        """Takes all that is ready, and reads each stream. Only what the clients hold may be left."""
         self.affected.update(self.state.queues)
         self.checks_held = True
         messages = []
         for name, queue in sorted(self.state.queues.items()):
-            if queue.refuses_get:
+            if queue.is_stream:
+                self.consume("last", name, PREFETCH_MAX, {"start": "first"})
+            elif queue.refuses_get:
                 self.consume("last", name, no_ack=True)
             else:
                 messages += iter(partial(self._get, self.host.channel(queue.owner or 0), name, None), None)
@@ -399,6 +422,9 @@ class Session(TopologySteps):
         self._take(consumer, delivery, described)
 
     def _take(self, consumer, handle, message):
+        # The end of a reader can make dead letters, which it may or may not still get from a stream.
+        if consumer.queue.is_stream and consumer.reader not in self.readers:
+            return
         # A report has room for the numbers of steady traffic, but not for its messages.
         is_brief = message["number"] in self._steady and not message.get("redelivered")
         self.events.setdefault(consumer.tag, []).append(message["number"] if is_brief else message)

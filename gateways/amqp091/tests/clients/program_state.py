@@ -24,6 +24,12 @@ class Declared:
     is_abandoned: bool = False
     #: The positions of the messages that were requeued, and have not come again.
     returned: set = field(default_factory=set)
+    #: How many messages a stream had after the last step.
+    length: int = 0
+
+    @property
+    def is_stream(self):
+        return self.arguments.get("x-queue-type") == "stream"
 
     @property
     def is_quorum(self):
@@ -65,6 +71,11 @@ class Held:
     #: How the open transaction settles it.
     staged: str | None = None
 
+    @property
+    def source(self):
+        """Deliveries from different sources arrive in any order. Each consumer of a stream is one."""
+        return self.reader, self.queue.name, self.consumer.tag if self.queue.is_stream else ""
+
 
 class State:
     def __init__(self):
@@ -78,6 +89,10 @@ class State:
         #: Those that a link has returned. Over 0-9-1, Phalanx counts that in another header.
         self.released = set()
         self.has_limiting_policy = False
+
+    @property
+    def streams(self):
+        return {name for name, queue in self.queues.items() if queue.is_stream}
 
     def consumers_of(self, queue):
         return [consumer for consumer in self.consumers if consumer.queue is queue]
@@ -95,11 +110,13 @@ class State:
     def let_go(self, deliveries, how, is_outcome=False):
         """`is_outcome`: a link has settled them."""
         for held in deliveries:
+            self.held.remove(held)
+            if held.queue.is_stream:
+                continue
             if how == "reject" or (how == "requeue" and not is_outcome):
                 self.counted_differently.add(self.published[held.position])
             if how == "requeue" and isinstance(held.handle, Delivery):
                 self.released.add(self.published[held.position])
-            self.held.remove(held)
             if how == "requeue":
                 held.queue.returned.add(held.position)
 
@@ -121,10 +138,13 @@ class State:
         return any(held.queue is queue and held.consumer not in self.consumers for held in self.held)
 
     def is_exclusion(self, new):
-        return any(new.exclusive or other.exclusive for other in self.consumers_of(new.queue))
+        others = [] if new.queue.is_stream else self.consumers_of(new.queue)
+        return any(new.exclusive or other.exclusive for other in others)
 
     def can_add(self, new):
         """It is not promised which of two equal consumers gets a message, or gets room from one ack first."""
+        if new.queue.is_stream:
+            return True
         others = self.consumers_of(new.queue)
         # Only RabbitMQ refuses this.
         if new.queue.is_single_active and new.exclusive:
@@ -152,7 +172,7 @@ class State:
             return False
         for queue in self.queues.values():
             own = [held for held in deliveries if held.queue is queue]
-            if how == "ack" or not own:
+            if how == "ack" or not own or queue.is_stream:
                 continue
             positions = [held.position for held in own]
             # Elsewhere RabbitMQ orders them by their return, their priority or their consumer.
@@ -184,6 +204,7 @@ class State:
     def can_close(self, *readers):
         """The channels of a connection end in any order, so one could get what another has returned."""
         uses = {(use.queue, use.reader) for use in self.held + self.consumers if use.reader in readers}
+        uses = {(queue, reader) for queue, reader in uses if not queue.is_stream}
         is_shared = len(uses) > len({queue for queue, _ in uses})
         can_cancel = all(self.can_cancel(consumer) for consumer in self.consumers if consumer.reader in readers)
         return can_cancel and not is_shared and self.can_settle(self.held_by(*readers), "requeue", readers)
@@ -197,6 +218,6 @@ class State:
                 return False
             consumer_count = len(self.consumers_of(queue))
             has_choice = consumer_count > 1 or queue.has_priorities or self.is_limited(queue) or "requeue" in ways
-            if consumer_count and has_choice and len(ways) + publish_count > 1:
+            if consumer_count and has_choice and len(ways) + publish_count > 1 and not queue.is_stream:
                 return False
         return all(self.can_settle([one for one in staged if one.staged == how], how) for how in SETTLEMENTS)

@@ -1,5 +1,6 @@
 """The steps for queues, exchanges, bindings and policies."""
 
+from frame_client import Connection, ConnectionClosed
 from pika.spec import Exchange, Queue
 from program_generator import EXCHANGES
 from program_observer import Observer
@@ -12,27 +13,45 @@ class TopologySteps(Observer):
         self.exchanges = set()
         self.policies = set()
 
-    def queue(self, name, connection=0, auto_delete=False, exclusive=False, **options):
+    def queue(self, name, connection=0, auto_delete=False, exclusive=False, durable=True, **options):
         """The options are arguments: `max_length` stands for `x-max-length`."""
         arguments = {"x-" + key.replace("_", "-"): value for key, value in options.items()}
         for key in arguments.keys() & {"x-dead-letter-exchange", "x-dead-letter-routing-key"}:
             arguments[key] = self.named(arguments[key])
-        return self.declare(Declared(name, arguments, auto_delete, connection if exclusive else None), connection)
+        queue = Declared(name, arguments, auto_delete, connection if exclusive else None)
+        return self.declare(queue, connection, durable)
 
-    def declare(self, queue, connection):
-        flags = {"durable": queue.owner is None, "exclusive": queue.owner is not None, "auto_delete": queue.auto_delete}
+    def declare(self, queue, connection, durable=True):
+        is_owned = queue.owner is not None
+        flags = {"durable": durable and not is_owned, "exclusive": is_owned, "auto_delete": queue.auto_delete}
         declare = Queue.Declare(queue=self.named(queue.name), arguments=queue.arguments, **flags)
         reply = self.host.channel(connection).call(declare)
         if self.state.queues.setdefault(queue.name, queue).is_abandoned:
             self.state.queues[queue.name] = queue
-        return reply.message_count
+        # RabbitMQ's count of a stream lags. The observer compares the true one after each step.
+        return None if queue.is_stream else reply.message_count
 
     def delete(self, queue, connection=0, **conditions):
         self.affected.add(queue)
-        return self.host.channel(connection).call(Queue.Delete(queue=self.named(queue), **conditions)).message_count
+        reply = self.host.channel(connection).call(Queue.Delete(queue=self.named(queue), **conditions))
+        # RabbitMQ answers 0 for any stream, and Phalanx must give the true number.
+        is_untold = self.host.is_original and queue in self.state.streams
+        return self.state.queues[queue].length if is_untold else reply.message_count
 
     def purge(self, queue):
+        if queue in self.state.streams:
+            return self.try_apart(Queue.Purge(queue=self.named(queue)))
         return self.host.channel().call(Queue.Purge(queue=self.named(queue))).message_count
+
+    def try_apart(self, *methods):
+        """RabbitMQ closes the whole connection for what a stream cannot do, so these get one of their own."""
+        connection = Connection(self.host.broker)
+        with connection.socket:
+            channel = connection.channel(lambda _: None)
+            try:
+                return [channel.call(method).NAME for method in methods]
+            except ConnectionClosed as closed:
+                return f"the connection is closed with {closed.code}"
 
     def exchange(self, name, kind, alternate=None):
         arguments = {"alternate-exchange": self.named(alternate)} if alternate else {}
