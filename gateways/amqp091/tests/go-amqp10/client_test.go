@@ -46,6 +46,12 @@ func TestClient(t *testing.T) {
 	t.Run("a direct reply comes from another node", func(t *testing.T) {
 		replyDirectly(connect(t, first), connect(t, second))
 	})
+	t.Run("a stream is read from each start, and by its filter, on another node", func(t *testing.T) {
+		readStream(connect(t, first), connect(t, second))
+	})
+	t.Run("a filter expression on a stream is applied or refused", func(t *testing.T) {
+		filterByExpression(connect(t, first))
+	})
 	// It is no subtest, because only the test that has started the cluster may call it.
 	loseNothingWithTheLeader(t, cluster, owner)
 }
@@ -113,6 +119,69 @@ func replyDirectly(c, server client) {
 	c.check(err)
 	_, err = server.Management().QueueInfo(c.ctx, queue)
 	c.check(err)
+}
+
+func readStream(writer, reader client) {
+	_, err := writer.Management().DeclareQueue(writer.ctx, &rmq.StreamQueueSpecification{Name: "events"})
+	writer.check(err)
+	publisher := writer.publisher("events")
+	colours := []string{"red", "green", "red", "blue"}
+	publish := func(colour string) {
+		message := rmq.NewMessage([]byte(colour))
+		message.Annotations = amqp.Annotations{"x-stream-filter-value": colour}
+		writer.expectAccepted(publisher.Publish(writer.ctx, message))
+	}
+	for _, colour := range colours {
+		publish(colour)
+	}
+	onlyRed := &rmq.StreamFilterOptions{Values: []string{"red"}}
+	readings := []struct {
+		options rmq.StreamConsumerOptions
+		offsets []int64
+	}{
+		{rmq.StreamConsumerOptions{Offset: &rmq.OffsetFirst{}}, []int64{0, 1, 2, 3, 4}},
+		{rmq.StreamConsumerOptions{Offset: &rmq.OffsetValue{Offset: 2}}, []int64{2, 3, 4}},
+		{rmq.StreamConsumerOptions{Offset: &rmq.OffsetLast{}}, []int64{3, 4}},
+		{rmq.StreamConsumerOptions{Offset: &rmq.OffsetNext{}}, []int64{4}},
+		{rmq.StreamConsumerOptions{Offset: &rmq.OffsetFirst{}, StreamFilterOptions: onlyRed}, []int64{0, 2, 4}},
+	}
+	consumers := make([]*rmq.Consumer, len(readings))
+	for index, reading := range readings {
+		consumers[index], err = reader.NewConsumer(reader.ctx, "events", &reading.options)
+		reader.check(err)
+	}
+	colours = append(colours, "red")
+	publish("red")
+	for index, reading := range readings {
+		for _, offset := range reading.offsets {
+			delivery := reader.expect(consumers[index], colours[offset])
+			if got := delivery.Message().Annotations["x-stream-offset"]; got != offset {
+				reader.t.Fatalf("consumer %d got the offset %v, want %d", index, got, offset)
+			}
+			reader.check(delivery.Accept(reader.ctx))
+		}
+	}
+}
+
+// filterByExpression is needed because this client does not check which filters the attach's answer has.
+func filterByExpression(c client) {
+	_, err := c.Management().DeclareQueue(c.ctx, &rmq.StreamQueueSpecification{Name: "mixed"})
+	c.check(err)
+	c.send("mixed", "unwanted")
+	wanted := rmq.NewMessage([]byte("wanted"))
+	wanted.ApplicationProperties = map[string]any{"colour": "red"}
+	c.expectAccepted(c.publisher("mixed").Publish(c.ctx, wanted))
+	for _, filter := range []rmq.StreamFilterOptions{
+		{ApplicationProperties: wanted.ApplicationProperties},
+		{SQL: "colour = 'red'"},
+	} {
+		options := &rmq.StreamConsumerOptions{Offset: &rmq.OffsetFirst{}, StreamFilterOptions: &filter}
+		if consumer, err := c.NewConsumer(c.ctx, "mixed", options); err == nil {
+			c.expect(consumer, "wanted")
+		} else {
+			c.expectError(err, "amqp:not-implemented")
+		}
+	}
 }
 
 // loseNothingWithTheLeader kills the node that has both the client's connection and the queue's leader.

@@ -11,6 +11,7 @@ import com.rabbitmq.client.amqp.AmqpException;
 import com.rabbitmq.client.amqp.BackOffDelayPolicy;
 import com.rabbitmq.client.amqp.Connection;
 import com.rabbitmq.client.amqp.Consumer;
+import com.rabbitmq.client.amqp.ConsumerBuilder.StreamOffsetSpecification;
 import com.rabbitmq.client.amqp.Environment;
 import com.rabbitmq.client.amqp.Message;
 import com.rabbitmq.client.amqp.Publisher;
@@ -21,6 +22,7 @@ import java.util.Map;
 import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.LinkedBlockingQueue;
+import java.util.concurrent.atomic.AtomicLong;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.BeforeAll;
 import org.junit.jupiter.api.BeforeEach;
@@ -133,6 +135,42 @@ class ClientTest {
         requester.close();
         assertThrows(AmqpException.AmqpEntityDoesNotExistException.class,
                 () -> connection.management().queueInfo(queue));
+    }
+
+    @Test
+    void aReaderOfAStreamGoesOnAtItsOffsetWhenItsNodeIsKilled() throws Exception {
+        connection.management().queue("events").stream().maxAge(Duration.ofDays(7)).queue().declare();
+        send(connection, "events", "0");
+        var wanted = new AtomicLong();
+        var seen = new LinkedBlockingQueue<String>();
+        connect(owner, CLUSTER.startBalancer(List.of(2, 3))).consumerBuilder().queue("events")
+                .subscriptionListener(context -> context.streamOptions().offset(wanted.get()))
+                .messageHandler((context, message) -> {
+                    long offset = (Long) message.annotation("x-stream-offset");
+                    wanted.set(offset + 1);
+                    context.accept();
+                    seen.add(text(message) + " at " + offset);
+                }).build();
+        assertEquals("0 at 0", seen.poll(WAIT_SECONDS, SECONDS));
+        CLUSTER.kill(2);
+        try {
+            for (int number = 1; number <= 3; number++) {
+                send(connection, "events", String.valueOf(number));
+            }
+            for (int number = 1; number <= 3; number++) {
+                assertEquals(number + " at " + number, seen.poll(WAIT_SECONDS, SECONDS));
+            }
+        } finally {
+            CLUSTER.restart(2);
+        }
+    }
+
+    @Test
+    void aReaderOfAStreamIsToldThatAFilterExpressionIsNotInForce() {
+        connection.management().queue("unfiltered").stream().queue().declare();
+        var reader = connection.consumerBuilder().queue("unfiltered").messageHandler((_, _) -> { })
+                .stream().offset(StreamOffsetSpecification.FIRST).filter().subject("s").stream().builder();
+        assertThrows(AmqpException.class, reader::build);
     }
 
     @Test
