@@ -166,7 +166,7 @@ class ClientTest {
     }
 
     @Test
-    void aReaderOfAStreamIsToldThatAFilterExpressionIsNotInForce() {
+    void aReaderOfAStreamWithAFilterExpressionIsRefused() {
         connection.management().queue("unfiltered").stream().queue().declare();
         var reader = connection.consumerBuilder().queue("unfiltered").messageHandler((_, _) -> { })
                 .stream().offset(StreamOffsetSpecification.FIRST).filter().subject("s").stream().builder();
