@@ -102,6 +102,14 @@ registry! {
         /// [`Message::allow_overtaking`](crate::Message::allow_overtaking).
         ALLOW_OVERTAKING = "phalanx-allow-overtaking",
     }
+    /// Headers with which a gateway describes, for the books of a topic, a message that it could not route.
+    /// With access rules, nodes ignore them in the sends of all other callers.
+    unrouted reserves ["phalanx-"] {
+        /// The object that the message was sent to, such as an exchange.
+        SOURCE = "phalanx-unrouted-source",
+        /// The client that sent it.
+        SENDER = "phalanx-unrouted-sender",
+    }
     /// Headers with which a sender controls how nodes order a message.
     priority reserves ["phalanx-"] {
         /// The message's priority, a space, and the lower one by which queues order it, down to -9. Gateways

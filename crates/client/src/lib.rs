@@ -129,7 +129,7 @@ pub use admin::{
     AccessCheck, AccessDecision, AccessQuestion, AccessWarning, AuditEntry, AuditPage, AuditQuery,
     NodeResources,
 };
-pub use admin::{Books, BooksPage, BooksQuery, EndCount};
+pub use admin::{Books, BooksPage, BooksQuery, EndCount, UnroutedExample, UnroutedSource};
 pub use admin::{CriticalDomain, NodeReport};
 pub use admin::{
     Extended, ExtendedAdmin, Extensible, ExtraQueueSettings, ExtraSubscriptionSettings, ExtraTopicSettings,

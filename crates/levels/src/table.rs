@@ -309,4 +309,8 @@ features! {
     FederationUpstream = 11,
     /// A topic can be a stream of RabbitMQ. Older gateways would remove its bindings.
     Streams = 11,
+    /// A send to a topic names its sender, and the topic's books keep examples of what had no route.
+    UnroutedExamples = 11,
+    /// RabbitMQ's virtual hosts and users can have limits of connections and channels.
+    RabbitLimits = 11,
 }

@@ -113,7 +113,7 @@ pub enum Role {
 pub struct Owner {
     /// A [`Kind::name`]. May be empty for [`Role::Internal`].
     pub kind: &'static str,
-    /// Name of the object, as its clients know it.
+    /// Name of the object, as its clients know it. For [`Role::Internal`], words that say what it holds.
     pub name: String,
     /// The role of the native resource for this object.
     pub role: Role,

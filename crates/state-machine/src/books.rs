@@ -160,6 +160,37 @@ pub struct BooksRow {
     /// A successor has a copy of its backlog, so its deletion discards nothing.
     #[prost(bool, tag = "12")]
     pub is_handed_over: bool,
+    /// Where a topic's messages without a route came from, the most recent source first.
+    #[prost(message, repeated, tag = "13")]
+    pub unrouted: Vec<UnroutedSourceRow>,
+}
+
+/// The messages without a route that were sent to one place. Stored.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct UnroutedSourceRow {
+    /// The gateway's object that they were sent to, such as an exchange. Empty: the topic itself.
+    #[prost(string, tag = "1")]
+    pub name: String,
+    /// How many there were since this row was added.
+    #[prost(uint64, tag = "2")]
+    pub count: u64,
+    /// The last ones that differ in key or sender, the newest first.
+    #[prost(message, repeated, tag = "3")]
+    pub examples: Vec<UnroutedExampleRow>,
+}
+
+/// A message without a route. Stored.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct UnroutedExampleRow {
+    /// Its routing key.
+    #[prost(string, tag = "1")]
+    pub routing_key: String,
+    /// Who sent it; empty if that is unknown.
+    #[prost(string, tag = "2")]
+    pub sender: String,
+    /// When it was sent.
+    #[prost(uint64, tag = "3")]
+    pub sent_ms: TimestampMs,
 }
 
 /// The messages that have ended for one reason. Those that were settled have only a count. Stored.

@@ -5,7 +5,7 @@ use std::fmt;
 
 use futures::future::BoxFuture;
 use phalanx_client::{Annotations, Client, Message};
-use phalanx_objects::{Kind, Owner, Stored};
+use phalanx_objects::{Kind, Owner, Role, Stored};
 use toml::{Table, Value};
 
 use crate::config::{ConfigError, NodeSettings};
@@ -175,6 +175,18 @@ impl Protocols {
     #[must_use]
     pub fn owner_of(self, stored: &Stored, annotations: &Annotations) -> Option<(&'static Protocol, Owner)> {
         self.0.iter().find_map(|protocol| Some((protocol, (protocol.owner_of)(stored, annotations)?)))
+    }
+
+    /// What people call a queue or topic, such as `clicks, partition 0`. No call accepts such a name.
+    #[must_use]
+    pub fn shown_name(self, stored: &Stored, annotations: &Annotations) -> String {
+        let owner = self.owner_of(stored, annotations).filter(|(_, owner)| !owner.name.is_empty());
+        let Some((_, Owner { name, role, .. })) = owner else { return stored.name().to_owned() };
+        match role {
+            Role::Part(part) => format!("{name}, {part}"),
+            Role::DeadLetters => format!("{name}, dead letters"),
+            Role::Whole | Role::Transient | Role::Internal => name,
+        }
     }
 
     /// Returns the [`Gateway::SYSTEM`] that has packed a message, and its record count

@@ -65,7 +65,7 @@ from phalanx.blocking import (
     TopicLog,
     Transaction,
 )
-from phalanx.books_types import Books, BooksPage, EndCount
+from phalanx.books_types import Books, BooksPage, EndCount, UnroutedExample, UnroutedSource
 from phalanx.call_types import ReceivedMessage, SettleItem, SettleOutcome
 from phalanx.errors import (
     AlreadyExists,
@@ -245,6 +245,8 @@ __all__ = [
     "Transaction",
     "Unavailable",
     "Unroutable",
+    "UnroutedExample",
+    "UnroutedSource",
     "VersionMismatch",
     "aio",
     "random_id",

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import datetime
 
 from phalanx.admin_types import time_of
@@ -36,6 +36,36 @@ class EndCount:
 
 
 @dataclass(frozen=True)
+class UnroutedExample:
+    """A message without a route."""
+
+    #: The routing key.
+    routing_key: str
+    #: The caller, or a gateway's description of its client. Empty if that is unknown.
+    sender: str
+    #: When the message was sent.
+    sent_at: datetime
+
+
+@dataclass(frozen=True)
+class UnroutedSource:
+    """The messages without a route that were sent to one place."""
+
+    #: The object of a gateway that they were sent to, such as an exchange. Empty for the topic itself.
+    name: str
+    #: The number of messages since the source last entered the list, which keeps the 20 most recent.
+    count: int
+    #: The last few that differ in key or sender, the newest first. They need the permission to browse.
+    examples: list[UnroutedExample]
+
+    @classmethod
+    def from_wire(cls, source: pb.UnroutedSource) -> UnroutedSource:
+        """Creates an instance from its protobuf message."""
+        examples = [UnroutedExample(one.routing_key, one.sender, time_of(one.sent_ms)) for one in source.examples]
+        return cls(source.name, source.count, examples)
+
+
+@dataclass(frozen=True)
 class Books:
     """Accounts for every accepted message: ``accepted == settled + here + unread``. Topics count records."""
 
@@ -65,6 +95,8 @@ class Books:
     #: Whether the count of records that a consumer group missed may be too high, and the count of aged-out
     #: records too low by the same amount.
     is_upper_bound: bool
+    #: Where a topic's messages without a route came from, the most recent source first. Empty in lists.
+    unrouted: list[UnroutedSource] = field(default_factory=list)
 
     def count(self, reason: str) -> int:
         """Returns the number of messages that ended for this reason.
@@ -93,6 +125,7 @@ class Books:
             since=time_of(books.since_ms) if books.since_ms else None,
             deleted_at=time_of(books.deleted_ms) if books.deleted_ms else None,
             is_upper_bound=books.is_upper_bound,
+            unrouted=[UnroutedSource.from_wire(source) for source in books.unrouted],
         )
 
 

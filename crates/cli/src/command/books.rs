@@ -2,7 +2,7 @@
 
 use std::time::SystemTime;
 
-use phalanx_client::{Books, BooksQuery, Client, EndCount, Error, unix_ms};
+use phalanx_client::{Books, BooksQuery, Client, EndCount, Error, UnroutedSource, unix_ms};
 use phalanx_gateway::objects::Section;
 use phalanx_gateway::publish::UNROUTED_TOPIC;
 use phalanx_host::PROTOCOLS;
@@ -15,7 +15,9 @@ use serde_json::{Map, Value, json};
 use super::queue::stats::{rate, with_upgrade_hint};
 use super::{connect, object};
 use crate::args::{BooksArgs, CommonArgs, OutputFormat};
-use crate::terminal::output::{Failure, Outcome, duration, millis, note, show, table, thousands};
+use crate::terminal::output::{
+    Failure, Outcome, duration, millis, note, show, table, table_of_lists, thousands,
+};
 
 /// Width of the bar that stands for all accepted messages, in characters.
 const BAR_WIDTH: f64 = 20.0;
@@ -30,6 +32,7 @@ pub async fn run(args: BooksArgs, common: &CommonArgs) -> Outcome {
     let shown = all.current.as_ref().or(all.deleted.as_ref());
     let mut json = books_json(&name, shown.unwrap_or(&Books::default()));
     let predecessor = all.deleted.as_ref().filter(|_| all.current.is_some());
+    json["unrouted"] = shown.iter().flat_map(|books| &books.unrouted).map(unrouted_json).collect();
     json["predecessor"] = predecessor.map_or(Value::Null, |books| books_json(&name, books));
     show(common.output, &json, || {
         all.current.iter().chain(&all.deleted).map(books_text).collect::<Vec<_>>().join("\n\n")
@@ -53,15 +56,14 @@ async fn read(client: &Client, name: &str) -> Result<ObjectBooks, Failure> {
     let id = &detail.object.id;
     let kind = PROTOCOLS.named(&id.protocol).and_then(|protocol| protocol.kind(&id.kind));
     let section = kind.map_or(Section::Other, |kind| kind.section);
-    let names = stored_names(section, &detail.object);
-    if names.is_empty() {
+    if stored_names(section, &detail.object).is_empty() {
         return Err(Failure::new(format!("the {} {name} has no messages of its own", id.kind)));
     }
     if let Some(scope) = scope(section) {
         note(scope);
     }
     let admin = client.in_namespace(&id.namespace).admin();
-    ObjectBooks::of_stored(&admin, &names).await.map_err(with_upgrade_hint)
+    ObjectBooks::of_object(&admin, section, &detail.object).await.map_err(with_upgrade_hint)
 }
 
 async fn list(client: &Client, count: u32, output: OutputFormat) -> Outcome {
@@ -135,7 +137,39 @@ fn books_text(books: &Books) -> String {
     rows.extend(books.ends.iter().filter(|end| end.reason.is_unread()).map(row));
     let deleted = books.deleted_at.map(|at| format!("Deleted {}: ", ago(at))).unwrap_or_default();
     let head = ["where", "messages", "share", "a minute", "last", "why"];
-    format!("{deleted}{}\n{}", equation(books), table(&head, rows))
+    let text = format!("{deleted}{}\n{}", equation(books), table(&head, rows));
+    if books.unrouted.is_empty() {
+        return text;
+    }
+    let head = ["sent to", "without a route", "last routing keys", "sender", "when"];
+    format!("{text}\n{}", table_of_lists(&head, books.unrouted.iter().map(unrouted_row).collect()))
+}
+
+fn unrouted_row(source: &UnroutedSource) -> Vec<Vec<String>> {
+    let name = if source.name.is_empty() { "this topic" } else { &source.name };
+    let examples = || source.examples.iter();
+    vec![
+        vec![name.to_owned()],
+        vec![thousands(source.count)],
+        examples().map(|example| example.routing_key.clone()).collect(),
+        examples().map(|example| example.sender.clone()).collect(),
+        examples().map(|example| ago(example.sent_at)).collect(),
+    ]
+}
+
+fn unrouted_json(source: &UnroutedSource) -> Value {
+    let examples = source.examples.iter().map(|example| {
+        json!({
+            "routing_key": example.routing_key,
+            "sender": example.sender,
+            "sent_ms": unix_ms(example.sent_at),
+        })
+    });
+    json!({
+        "name": source.name,
+        "count": source.count,
+        "examples": examples.collect::<Vec<_>>(),
+    })
 }
 
 fn ago(time: SystemTime) -> String {

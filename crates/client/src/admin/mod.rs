@@ -66,7 +66,7 @@ pub use settings::{
 };
 pub use standalone::{StandaloneSubscription, SubscriptionStart, TopicName};
 pub use standby::{FirstRegion, PromoteMode, PromotedGroup, Promotion, StandbyNode, Standbys};
-pub use stats::{Books, BooksPage, BooksQuery, EndCount};
+pub use stats::{Books, BooksPage, BooksQuery, EndCount, UnroutedExample, UnroutedSource};
 pub use stats::{
     History, HistorySample, QueueCondition, QueueFilter, QueueOrder, QueueStats, QueueStatsPage,
     QueueStatsQuery, QueueStatsReader, QueueTotals,

@@ -1,13 +1,13 @@
 //! The diagram of where messages went: the accepted messages split into one band for each outcome.
 
 use maud::{Html, html};
-use phalanx_client::{Books, EndCount};
+use phalanx_client::{Books, EndCount, EndReason, UnroutedSource};
 use phalanx_operator::books::{
     ObjectBooks, UPPER_BOUND_NOTE, discard_reasons, explanation, label, last_discard,
 };
 
-use super::text::{minute, rate, thousands};
-use super::widgets::{Tone, banner, card, empty, state};
+use super::text::{NO_VALUE, minute, rate, thousands, time};
+use super::widgets::{Tone, banner, card, columns, empty, name, state, table};
 use crate::web::error::{PageError, PageResult};
 
 const TITLE: &str = "Where the messages went";
@@ -37,7 +37,12 @@ pub fn cards(read: &PageResult<ObjectBooks>, scope: Option<&str>) -> Html {
                     @if all.is_partial {
                         (banner(Tone::Warning, html! { "Some counts could not be read." }, html! {}))
                     }
-                    @if let Some(books) = &all.current { (picture(TITLE, books, scope)) }
+                    @if let Some(books) = &all.current {
+                        (picture(TITLE, books, scope))
+                        @if !books.unrouted.is_empty() {
+                            (card("The last messages without a route", html! {}, examples(&books.unrouted)))
+                        }
+                    }
                     @if let Some(books) = &all.deleted { (picture("Before it was deleted", books, None)) }
                 }
                 Err(error) => (card(TITLE, html! {}, failure(error))),
@@ -51,21 +56,50 @@ pub fn cards(read: &PageResult<ObjectBooks>, scope: Option<&str>) -> Html {
 pub fn unrouted(read: &PageResult<ObjectBooks>) -> Html {
     let content = match read {
         Ok(all) => html! {
-            div.empty { p {
-                @if let Some(books) = all.current.as_ref().filter(|books| books.discarded > 0) {
-                    strong { (discard_reasons(books)) }
+            @if let Some(books) = all.current.as_ref().filter(|books| books.discarded > 0) {
+                @if books.unrouted.is_empty() {
+                    (empty("No example names this exchange.", None))
+                } @else { (examples(&books.unrouted)) }
+                footer { p.quiet {
+                    "In the whole namespace: " strong { (discard_reasons(books)) }
                     @if let Some(last) = last_discard(books) { ", the last at " (minute(last)) }
-                    ". They are not counted by exchange, so they may have been sent elsewhere."
-                } @else if all.is_partial {
-                    "The count could not be read."
-                } @else {
-                    "None were counted."
-                }
-            } }
+                    "."
+                } }
+            } @else if all.is_partial {
+                (empty("The count could not be read.", None))
+            } @else {
+                (empty("None were counted.", None))
+            }
         },
         Err(error) => failure(error),
     };
-    html! { div #books data-live { (card("Unrouted messages of the whole namespace", html! {}, content)) } }
+    html! { div #books data-live { (card("Unrouted messages", html! {}, content)) } }
+}
+
+/// A row for each example, with the name and count of its source in the first.
+fn examples(sources: &[UnroutedSource]) -> Html {
+    let or_no_value = |text: &str| html! { @if text.is_empty() { (NO_VALUE) } @else { (name(text)) } };
+    let rows = html! {
+        @for source in sources {
+            @let head = html! {
+                td { @if source.name.is_empty() { "this topic" } @else { (name(&source.name)) } }
+                td { (thousands(source.count)) }
+            };
+            @if source.examples.is_empty() {
+                tr { (&head) td.quiet colspan="3" { "Examples need the permission to browse." } }
+            }
+            @for (index, example) in source.examples.iter().enumerate() {
+                tr {
+                    @if index == 0 { (&head) } @else { td {} td {} }
+                    td { (or_no_value(&example.routing_key)) }
+                    td { (or_no_value(&example.sender)) }
+                    td { (time(example.sent_at)) }
+                }
+            }
+        }
+    };
+    let head = columns(&["Sent to", "Messages", "Routing key", "Sender", "Last sent"]);
+    table("Messages without a route", "", head, rows)
 }
 
 /// Why there are no books.
@@ -112,7 +146,8 @@ fn fates(books: &Books) -> Vec<FateRow> {
     let of_end = |end: &EndCount| FateRow {
         class: match end.reason {
             reason if reason.is_discard() => "warning",
-            reason if reason.is_unread() => "withdrawn",
+            // A dead letter is not lost, but it has not gone well either.
+            reason if reason.is_unread() || reason == EndReason::DeadLettered => "withdrawn",
             _ => "well",
         },
         label: label(end.reason),

@@ -66,7 +66,7 @@ fn hits(request: &PageRequest, all: &[SearchHit], text: &str) -> Html {
         @for hit in all.iter().take(HITS_SHOWN) {
             @let open = from_position(&hit.namespace, &hit.stored, hit.position).with("open", hit.position);
             tr {
-                td { (location(request, &hit.namespace, Some(&hit.stored))) }
+                td { (location(request, &hit.namespace, Some(&hit.stored), &hit.shown_name)) }
                 td { a href=(open) { (thousands(hit.position)) } }
                 td { (hit.state) }
                 td { (time(hit.time)) }
@@ -88,7 +88,7 @@ fn gaps(request: &PageRequest, all: &[SearchGap]) -> Html {
     let rows = html! {
         @for gap in all.iter().take(GAPS_SHOWN) {
             tr {
-                td { (location(request, &gap.namespace, gap.stored.as_ref())) }
+                td { (location(request, &gap.namespace, gap.stored.as_ref(), &gap.shown_name)) }
                 td {
                     @if let Some(stored) = gap.stored.as_ref().filter(|_| gap.from > 0) {
                         a href=(from_position(&gap.namespace, stored, gap.from)) { (thousands(gap.from)) }
@@ -102,11 +102,11 @@ fn gaps(request: &PageRequest, all: &[SearchGap]) -> Html {
     card("Not searched", shown_of(GAPS_SHOWN, all.len()), table("Not searched", "", head, rows))
 }
 
-fn location(request: &PageRequest, namespace: &str, stored: Option<&Stored>) -> Html {
+fn location(request: &PageRequest, namespace: &str, stored: Option<&Stored>, shown_name: &str) -> Html {
     let names_namespace = !namespace.is_empty() && (stored.is_none() || namespace != request.namespace());
     html! {
         @if let Some(stored) = stored {
-            a.name href=(stored_link(namespace, stored)) { (Visible(stored.name())) }
+            a.name href=(stored_link(namespace, stored)) { (Visible(shown_name)) }
         }
         @if names_namespace { span.quiet { " in " (Visible(namespace)) } }
     }

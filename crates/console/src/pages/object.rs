@@ -27,7 +27,7 @@ pub async fn show(request: &PageRequest) -> PageResult {
     let asked = questions().find(|action| action.name == request.params.text("do"));
     let counted = stored_names(kind.section, object);
     let is_routing = kind.section == Section::Routing;
-    let books = part(ObjectBooks::of_stored(&request.admin, &counted));
+    let books = part(Box::pin(ObjectBooks::of_object(&request.admin, kind.section, object)));
     let (books, mut related, groups, answer) =
         tokio::join!(books, children(request, kind, &detail), groups(request, kind, object), async {
             let inputs = object_detail::typed_inputs(request, asked?);

@@ -2,7 +2,8 @@
 
 use maud::{Html, html};
 use phalanx_client::{
-    AccessAction, AuditEntry, AuditQuery, ConsumerInfo, Extended, QueueCondition, QueueInfo, QueueStats,
+    AccessAction, Annotations, AuditEntry, AuditQuery, ConsumerInfo, Extended, QueueCondition, QueueInfo,
+    QueueStats,
 };
 use phalanx_formats::settings::{NO_LIMIT, Setting};
 use phalanx_gateway::objects::Role;
@@ -258,7 +259,9 @@ fn consumers(request: &PageRequest, info: &QueueInfo) -> Html {
                 }
                 td { @if let Some(since) = consumer.since { (minute(since)) } @else { (NO_VALUE) } }
                 td {
-                    (thousands(consumer.in_hand.into())) " of " (thousands(consumer.window_messages.into()))
+                    (thousands(consumer.in_hand.into()))
+                    // A consumer that polls has no window.
+                    @if consumer.window_messages > 0 { " of " (thousands(consumer.window_messages.into())) }
                 }
                 td { (thousands(consumer.acked_total)) }
             }
@@ -310,7 +313,8 @@ fn settings(request: &PageRequest, view: &QueueView) -> Html {
 
 /// A dead-letter target may be a queue or a topic: the search knows which.
 fn target_link(request: &PageRequest, target: &str) -> Html {
-    html! { a.name href=(request.link("find").with("q", target)) { (Visible(target)) } }
+    let shown = request.protocols().shown_name(&stored_queue(target, false), &Annotations::new());
+    html! { a.name href=(request.link("find").with("q", target)) { (Visible(&shown)) } }
 }
 
 fn value_and_origin(info: &Extended<QueueInfo>, setting: &Setting) -> (String, String) {

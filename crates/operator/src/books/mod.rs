@@ -3,7 +3,7 @@
 mod discards;
 mod words;
 
-use phalanx_client::{Admin, Books, BooksQuery, Error, LogBounds};
+use phalanx_client::{Admin, Books, BooksQuery, EndReason, Error, LogBounds};
 use phalanx_gateway::PART_MARK;
 use phalanx_gateway::publish::UNROUTED_TOPIC;
 use phalanx_objects::{Object, Section, Stored};
@@ -65,6 +65,26 @@ impl ObjectBooks {
         }
     }
 
+    /// Reads the books of a gateway's object, which are counted under its [`stored_names`].
+    ///
+    /// # Errors
+    /// The errors of [`Admin::list_books`].
+    pub async fn of_object(admin: &Admin, section: Section, object: &Object) -> Result<Self, Error> {
+        let names = stored_names(section, object);
+        let mut all = Self::of_stored(admin, &names).await?;
+        // Lists have no examples, so they take a call of their own.
+        if let (Some(current), [name]) = (&mut all.current, &names[..])
+            && current.count(EndReason::NoRoute) > 0
+        {
+            match admin.books(name).await {
+                Ok(books) => current.unrouted = books.unrouted,
+                Err(_) => all.is_partial = true,
+            }
+            current.unrouted.retain(|source| section != Section::Routing || source.name == object.id.name);
+        }
+        Ok(all)
+    }
+
     /// Sums the books of the queues, subscriptions or topics with these names.
     ///
     /// # Errors
@@ -107,7 +127,7 @@ pub fn scope(section: Section) -> Option<&'static str> {
             Some("These are the partitions that it reads. A record is unread if any group has missed it.")
         }
         Section::Routing => {
-            Some("An exchange has no books. These are the unrouted messages of its whole namespace.")
+            Some("An exchange has no books. The sum is that of all unrouted messages of its namespace.")
         }
         _ => None,
     }

@@ -11,7 +11,7 @@
 use std::time::Duration;
 
 use phalanx_state_machine::catalog::{QueueEntry, QueueState};
-use phalanx_state_machine::command::QueueSettings;
+use phalanx_state_machine::command::{QueueKind, QueueSettings};
 use phalanx_state_machine::ids::{NodeId, QueueUid, RaftGroupId};
 use phalanx_state_machine::reply::Rejection;
 use std::sync::Arc;
@@ -50,6 +50,8 @@ pub struct LocalQueue {
     pub settings: QueueSettings,
     /// Whether the queue has a declaration, which those from below feature level 11 lack.
     pub is_declared: bool,
+    /// Whether it is a topic.
+    pub is_topic: bool,
 }
 
 impl LocalQueue {
@@ -64,7 +66,13 @@ impl LocalQueue {
     /// A queue of the replica's shard, with the settings that the catalog has.
     pub(crate) fn of_entry(replica: &Arc<Replica>, entry: &QueueEntry) -> Self {
         let is_declared = entry.declaration.is_some();
-        Self { replica: Arc::clone(replica), uid: entry.uid, settings: entry.settings.clone(), is_declared }
+        Self {
+            replica: Arc::clone(replica),
+            uid: entry.uid,
+            settings: entry.settings.clone(),
+            is_declared,
+            is_topic: entry.kind() == QueueKind::Topic,
+        }
     }
 
     /// The feature level by whose rules the queue ranks its messages.
@@ -94,17 +102,20 @@ pub async fn resolve(
 ) -> Result<Route, Status> {
     // This is the hot path of every call about messages. Avoid cloning the row, which may have large
     // annotations.
+    let summary = |entry: &QueueEntry| {
+        let is_topic = entry.kind() == QueueKind::Topic;
+        (entry.uid, entry.group, entry.declaration.is_some(), is_topic, entry.settings.clone())
+    };
     let known = state.catalog().group.read(|machine| {
         let entry = machine.catalog_state()?.lookup(namespace, queue)?;
-        (entry.state() == QueueState::Live && !entry.is_partitioned())
-            .then(|| (entry.uid, entry.group, entry.declaration.is_some(), entry.settings.clone()))
+        (entry.state() == QueueState::Live && !entry.is_partitioned()).then(|| summary(entry))
     });
-    let (uid, group, is_declared, settings) = match known {
+    let (uid, group, is_declared, is_topic, settings) = match known {
         Some(known) => known,
         None => {
             let entry = find_new_queue(state, namespace, queue).await?;
             check_has_one_shard(&entry)?;
-            (entry.uid, entry.group, entry.declaration.is_some(), entry.settings)
+            summary(&entry)
         }
     };
     match find_leader(state, caller, group).await? {
@@ -120,6 +131,7 @@ pub async fn resolve(
                 uid,
                 settings: effective.unwrap_or(settings),
                 is_declared,
+                is_topic,
             }))
         }
     }

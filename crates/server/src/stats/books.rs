@@ -64,6 +64,7 @@ pub(crate) fn to_proto(mut books: QueueBooks, wall_ms: TimestampMs) -> v1::Books
         since_ms: books.since_ms,
         deleted_ms: books.deleted_ms,
         is_upper_bound: books.is_upper_bound,
+        unrouted: Vec::new(),
     };
     for end in books.ends {
         let reason = end.reason;

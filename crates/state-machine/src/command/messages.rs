@@ -117,6 +117,13 @@ pub struct Send {
     /// outbox. 0 = none.
     #[prost(uint64, tag = "7")]
     pub outbox_target: QueueUid,
+    /// To a topic: the caller, whom the books name if a message has no route. Empty if that is unknown. From
+    /// [`Feature::UnroutedExamples`](phalanx_levels::Feature::UnroutedExamples) on, as is the next field.
+    #[prost(string, tag = "8")]
+    pub sender: String,
+    /// To a topic: the caller may speak for others, so the books believe the origins that its messages state.
+    #[prost(bool, tag = "9")]
+    pub states_origin: bool,
 }
 
 /// See [`CommandKind::Transaction`]. Rejected as a whole if one of its leases is over or one of its sends is

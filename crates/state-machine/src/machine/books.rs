@@ -7,7 +7,7 @@ use prost::Message as _;
 
 use super::deleted_books::is_outdated;
 use super::{Machine, mark_touched, queue_mut};
-use crate::books::QueueBooks;
+use crate::books::{QueueBooks, UnroutedSourceRow};
 use crate::command::{PutQueue, TopicPosition, TopicPositionKind};
 use crate::ids::{QueueUid, TimestampMs};
 use crate::rows;
@@ -36,6 +36,12 @@ impl Machine {
         }
         let books: &QueueBooks = self.deleted_books.by_uid.get(&uid)?;
         (!is_outdated(books.deleted_ms, wall_ms)).then(|| books.clone())
+    }
+
+    /// Where the messages of a topic that had no route came from, the most recent source first.
+    #[must_use]
+    pub fn unrouted_sources(&self, uid: QueueUid) -> &[UnroutedSourceRow] {
+        self.queue(uid).map_or(&[], |queue| queue.unrouted_sources())
     }
 
     /// Scans `count` queues from the uid `first`. Returns the books of those in `scope`, and the uid at which

@@ -75,6 +75,7 @@ impl BooksState {
             u64::from(row.is_handed_over),
         ];
         let head = digest::words_if_used(850, &head) ^ digest::words_if_used(854, &row.aged_out_runs);
+        let head = row.unrouted.iter().fold(head, |hash, source| digest::words(855, &[hash, source.count]));
         row.ends.iter().fold(head, |hash, end| {
             let words = [end.reason as u64, end.count, end.last_ms, end.in_last_period, end.in_period_before];
             hash.wrapping_add(digest::words(851, &words))

@@ -288,7 +288,7 @@ class ListBooksResponse(_message.Message):
     def __init__(self, books: _Optional[_Iterable[_Union[Books, _Mapping]]] = ..., matching: _Optional[int] = ..., totals: _Optional[_Union[Books, _Mapping]] = ..., missing_shards: _Optional[_Iterable[int]] = ..., other_namespaces: _Optional[_Iterable[str]] = ...) -> None: ...
 
 class Books(_message.Message):
-    __slots__ = ("name", "uid", "is_topic", "accepted", "here", "ends", "since_ms", "deleted_ms", "is_upper_bound")
+    __slots__ = ("name", "uid", "is_topic", "accepted", "here", "ends", "since_ms", "deleted_ms", "is_upper_bound", "unrouted")
     NAME_FIELD_NUMBER: _ClassVar[int]
     UID_FIELD_NUMBER: _ClassVar[int]
     IS_TOPIC_FIELD_NUMBER: _ClassVar[int]
@@ -298,6 +298,7 @@ class Books(_message.Message):
     SINCE_MS_FIELD_NUMBER: _ClassVar[int]
     DELETED_MS_FIELD_NUMBER: _ClassVar[int]
     IS_UPPER_BOUND_FIELD_NUMBER: _ClassVar[int]
+    UNROUTED_FIELD_NUMBER: _ClassVar[int]
     name: str
     uid: int
     is_topic: bool
@@ -307,7 +308,28 @@ class Books(_message.Message):
     since_ms: int
     deleted_ms: int
     is_upper_bound: bool
-    def __init__(self, name: _Optional[str] = ..., uid: _Optional[int] = ..., is_topic: bool = ..., accepted: _Optional[int] = ..., here: _Optional[int] = ..., ends: _Optional[_Iterable[_Union[EndCount, _Mapping]]] = ..., since_ms: _Optional[int] = ..., deleted_ms: _Optional[int] = ..., is_upper_bound: bool = ...) -> None: ...
+    unrouted: _containers.RepeatedCompositeFieldContainer[UnroutedSource]
+    def __init__(self, name: _Optional[str] = ..., uid: _Optional[int] = ..., is_topic: bool = ..., accepted: _Optional[int] = ..., here: _Optional[int] = ..., ends: _Optional[_Iterable[_Union[EndCount, _Mapping]]] = ..., since_ms: _Optional[int] = ..., deleted_ms: _Optional[int] = ..., is_upper_bound: bool = ..., unrouted: _Optional[_Iterable[_Union[UnroutedSource, _Mapping]]] = ...) -> None: ...
+
+class UnroutedSource(_message.Message):
+    __slots__ = ("name", "count", "examples")
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    COUNT_FIELD_NUMBER: _ClassVar[int]
+    EXAMPLES_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    count: int
+    examples: _containers.RepeatedCompositeFieldContainer[UnroutedExample]
+    def __init__(self, name: _Optional[str] = ..., count: _Optional[int] = ..., examples: _Optional[_Iterable[_Union[UnroutedExample, _Mapping]]] = ...) -> None: ...
+
+class UnroutedExample(_message.Message):
+    __slots__ = ("routing_key", "sender", "sent_ms")
+    ROUTING_KEY_FIELD_NUMBER: _ClassVar[int]
+    SENDER_FIELD_NUMBER: _ClassVar[int]
+    SENT_MS_FIELD_NUMBER: _ClassVar[int]
+    routing_key: str
+    sender: str
+    sent_ms: int
+    def __init__(self, routing_key: _Optional[str] = ..., sender: _Optional[str] = ..., sent_ms: _Optional[int] = ...) -> None: ...
 
 class EndCount(_message.Message):
     __slots__ = ("reason", "count", "last_ms", "recent", "per_second", "recent_expected")

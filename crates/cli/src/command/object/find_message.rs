@@ -65,7 +65,7 @@ fn text(search: &GlobalSearch, report: &SearchReport) -> String {
 fn hit_row(hit: &SearchHit) -> Vec<String> {
     vec![
         hit.namespace.clone(),
-        hit.stored.name().to_owned(),
+        hit.shown_name.clone(),
         hit.position.to_string(),
         hit.state.to_owned(),
         hit.field.clone(),
@@ -76,7 +76,7 @@ fn hit_row(hit: &SearchHit) -> Vec<String> {
 fn gap_row(gap: &SearchGap) -> Vec<String> {
     vec![
         gap.namespace.clone(),
-        gap.stored.as_ref().map_or("", Stored::name).to_owned(),
+        gap.shown_name.clone(),
         if gap.from == 0 { String::new() } else { gap.from.to_string() },
         gap.reason.clone(),
     ]
@@ -86,6 +86,7 @@ fn hit_json(hit: &SearchHit) -> Value {
     json!({
         "namespace": hit.namespace,
         "name": hit.stored.name(),
+        "shown_name": hit.shown_name,
         "is_topic": matches!(hit.stored, Stored::Topic(_)),
         "position": hit.position,
         "state": hit.state.replace(' ', "-"),

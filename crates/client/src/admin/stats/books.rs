@@ -43,6 +43,33 @@ pub struct Books {
     /// Whether offsets had to be used to estimate records. The count of what a consumer group has missed may
     /// then be too high, and the count of what has aged out too low by the same amount.
     pub is_upper_bound: bool,
+    /// Where a topic's messages without a route came from, the most recent source first. Only
+    /// [`Admin::books`] fills it in, from feature level 11.
+    pub unrouted: Vec<UnroutedSource>,
+}
+
+/// The messages without a route that were sent to one place.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct UnroutedSource {
+    /// The object of a gateway that they were sent to, such as an exchange. It is empty for the topic itself.
+    pub name: String,
+    /// The number of messages since the source last entered the list, which keeps the 20 most recent.
+    pub count: u64,
+    /// The last few that differ in key or sender, the newest first. They need the permission to browse.
+    pub examples: Vec<UnroutedExample>,
+}
+
+/// A message without a route.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct UnroutedExample {
+    /// The routing key.
+    pub routing_key: String,
+    /// The caller, or a gateway's description of its client. It is empty if that is unknown.
+    pub sender: String,
+    /// When the message was sent.
+    pub sent_at: SystemTime,
 }
 
 /// Statistics of the messages that left a queue for one reason. Settled messages have only a count.
@@ -121,7 +148,19 @@ impl Books {
             deleted_at: time_if_set(books.deleted_ms),
             is_upper_bound: books.is_upper_bound,
             name: books.name,
+            unrouted: books.unrouted.into_iter().map(UnroutedSource::from_wire).collect(),
         }
+    }
+}
+
+impl UnroutedSource {
+    fn from_wire(source: v1::UnroutedSource) -> Self {
+        let examples = source.examples.into_iter().map(|example| UnroutedExample {
+            routing_key: example.routing_key,
+            sender: example.sender,
+            sent_at: time_if_set(example.sent_ms).unwrap_or(SystemTime::UNIX_EPOCH),
+        });
+        Self { name: source.name, count: source.count, examples: examples.collect() }
     }
 }
 

@@ -7,7 +7,7 @@ mod query;
 mod reader;
 mod rows;
 
-pub use books::{Books, BooksPage, BooksQuery, EndCount};
+pub use books::{Books, BooksPage, BooksQuery, EndCount, UnroutedExample, UnroutedSource};
 pub use history::{History, HistorySample};
 pub use query::{QueueFilter, QueueOrder, QueueStatsQuery};
 pub use reader::QueueStatsReader;

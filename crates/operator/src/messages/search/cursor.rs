@@ -14,6 +14,7 @@ use crate::messages::{InspectedQueue, InspectedTopic};
 pub(super) struct SearchCursor {
     namespace: String,
     stored: Stored,
+    shown_name: String,
     /// The first position that was not compared.
     from: u64,
     opened: Option<OpenedStore>,
@@ -46,14 +47,22 @@ struct ComparedMessage<'a> {
 }
 
 impl SearchCursor {
-    pub(super) fn new(namespace: &str, stored: Stored) -> Self {
-        Self { namespace: namespace.to_owned(), stored, from: 0, opened: None, has_partial_gap: false }
+    pub(super) fn new(namespace: &str, stored: Stored, shown_name: String) -> Self {
+        Self {
+            namespace: namespace.to_owned(),
+            stored,
+            shown_name,
+            from: 0,
+            opened: None,
+            has_partial_gap: false,
+        }
     }
 
     pub(super) fn gap(&self, reason: &str) -> SearchGap {
         SearchGap {
             namespace: self.namespace.clone(),
             stored: Some(self.stored.clone()),
+            shown_name: self.shown_name.clone(),
             from: self.from,
             reason: reason.to_owned(),
         }
@@ -168,6 +177,7 @@ impl SearchCursor {
             TextMatch::Found { field, excerpt } => report.hits.push(SearchHit {
                 namespace: self.namespace.clone(),
                 stored: self.stored.clone(),
+                shown_name: self.shown_name.clone(),
                 position: compared.position,
                 state: compared.state,
                 time: compared.time,

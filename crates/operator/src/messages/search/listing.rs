@@ -1,8 +1,10 @@
 //! The queues, subscriptions and topics that a search reads.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use phalanx_client::{AccessAction, AccessQuestion, Admin, Error, QueueStatsQuery, QueueStatsReader};
+use phalanx_client::{
+    AccessAction, AccessQuestion, Admin, Annotations, Error, QueueStatsQuery, QueueStatsReader,
+};
 use phalanx_formats::format::thousands;
 use phalanx_gateway::RESERVED_PREFIX;
 use phalanx_objects::Stored;
@@ -65,12 +67,13 @@ async fn list_namespace(
         // Check the permissions first, because each denied read would add an entry to the audit log.
         let questions: Vec<AccessQuestion> = batch
             .iter()
-            .map(|one| AccessQuestion::new(AccessAction::Browse, namespace, one.name()))
+            .map(|(one, _)| AccessQuestion::new(AccessAction::Browse, namespace, one.name()))
             .collect();
         let check = admin.check_access(None, &questions).await;
         let decisions = check.map(|check| check.decisions).unwrap_or_default();
-        for (index, one) in batch.iter().enumerate() {
-            let cursor = SearchCursor::new(namespace, one.clone());
+        for (index, (one, annotations)) in batch.iter().enumerate() {
+            let shown_name = running.reader.protocols.shown_name(one, annotations);
+            let cursor = SearchCursor::new(namespace, one.clone(), shown_name);
             if decisions.get(index).is_none_or(|decision| decision.is_allowed) {
                 cursors.push(cursor);
             } else {
@@ -86,8 +89,8 @@ async fn list_stored(
     admin: &Admin,
     name_part: &str,
     reasons: &mut Vec<String>,
-) -> Result<Vec<Stored>, Error> {
-    let mut stored = BTreeSet::new();
+) -> Result<Vec<(Stored, Annotations)>, Error> {
+    let mut stored = BTreeMap::new();
     let mut missing_shards: BTreeSet<u64> = BTreeSet::new();
     let mut query = QueueStatsQuery::default();
     name_part.clone_into(&mut query.name);
@@ -100,7 +103,7 @@ async fn list_stored(
             let count = queue.waiting + queue.delayed + queue.in_flight + queue.parked;
             if count > 0 || queue.bytes > 0 || queue.oldest_age.is_some() {
                 let kind = if queue.is_subscription { Stored::Subscription } else { Stored::Queue };
-                stored.insert(kind(queue.name));
+                stored.insert(kind(queue.name), Annotations::new());
             }
         }
         if page.is_estimate && page.totals.queues > page.matching {
@@ -122,8 +125,10 @@ async fn list_stored(
     let is_wanted =
         |name: &str, shard: u64| name.to_lowercase().contains(name_part) && !missing_shards.contains(&shard);
     for queue in queues {
-        if queue.name.starts_with(OUTBOX_PREFIX) && is_wanted(&queue.name, queue.shard) {
-            stored.insert(Stored::Queue(queue.name));
+        let is_outbox = queue.name.starts_with(OUTBOX_PREFIX) && is_wanted(&queue.name, queue.shard);
+        let one = Stored::Queue(queue.name);
+        if is_outbox || stored.contains_key(&one) {
+            stored.insert(one, queue.annotations);
         }
     }
     // The topics of gateways hold their own state, and transactions that are not committed.
@@ -131,7 +136,9 @@ async fn list_stored(
     if topics.len() > LISTED_MAX {
         reasons.push(format!("{} further topics were not listed", topics.len() - LISTED_MAX));
     }
-    stored.extend(topics.into_iter().take(LISTED_MAX).map(|topic| Stored::Topic(topic.name)));
+    stored.extend(
+        topics.into_iter().take(LISTED_MAX).map(|topic| (Stored::Topic(topic.name), topic.annotations)),
+    );
     reasons.extend(missing_shards.iter().map(|shard| format!("shard {shard} did not answer")));
     Ok(stored.into_iter().collect())
 }

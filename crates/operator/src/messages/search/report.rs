@@ -27,6 +27,8 @@ pub struct SearchHit {
     pub namespace: String,
     /// The queue, subscription or topic that holds the message.
     pub stored: Stored,
+    /// What the clients of `stored` call it.
+    pub shown_name: String,
     /// The message's sequence, or its offset in a partition.
     pub position: u64,
     /// State of the message, such as `waiting`, `in flight` or `in the log`.
@@ -47,6 +49,8 @@ pub struct SearchGap {
     pub namespace: String,
     /// `None` if it is not about one queue, subscription or topic.
     pub stored: Option<Stored>,
+    /// What the clients of `stored` call it.
+    pub shown_name: String,
     /// The first sequence or offset that was not read; 0: the beginning.
     pub from: u64,
     /// Why it was not searched, as a lower-case clause.
@@ -77,6 +81,6 @@ impl SearchReport {
 
 impl SearchGap {
     pub(super) fn of_namespace(namespace: &str, reason: String) -> Self {
-        Self { namespace: namespace.to_owned(), stored: None, from: 0, reason }
+        Self { namespace: namespace.to_owned(), stored: None, shown_name: String::new(), from: 0, reason }
     }
 }

@@ -5,6 +5,7 @@
 //! With a request id the call is idempotent: a retry gets the stored reply of the first attempt. It gets
 //! that reply without its messages too, which is how a caller asks whether an id was used.
 
+use phalanx_levels::Feature;
 use phalanx_proto::encoded::EncodedSendRequest;
 use phalanx_proto::v1;
 use phalanx_state_machine::command::{Command, CommandKind, Send};
@@ -18,7 +19,8 @@ use super::{
     MessagesApi, QueueCall, check_encoded, check_large_headers, queue_target, serve_at_leader, store_checked,
     stored_reply,
 };
-use crate::auth::authorize;
+use crate::auth::access::GATEWAY;
+use crate::auth::authorize::{self, Principal};
 use crate::convert;
 use crate::net::forward::CallKind;
 use crate::routing::router::LocalQueue;
@@ -56,15 +58,15 @@ pub(in crate::api) async fn send(
         },
     };
     let request = &request;
-    serve_at_leader(call, request, |local| async move { serve(&local, request, id, deadline).await }).await
+    serve_at_leader(call, request, |local| async move { serve(&local, &call, request, id).await }).await
 }
 
 /// Stores a send on the leader of the queue's shard. Its messages must have passed [`check_encoded`].
 pub(super) async fn serve(
     local: &LocalQueue,
+    &QueueCall { caller, deadline, .. }: &QueueCall<'_>,
     request: &EncodedSendRequest,
     id: Option<Id128>,
-    deadline: Instant,
 ) -> Result<v1::SendResponse, Status> {
     // The queue was deleted and created again. The new one does not remember the request id, so storing a
     // retry could duplicate the messages.
@@ -77,7 +79,11 @@ pub(super) async fn serve(
         .and_then(|messages| super::parts::accept(&request.queue, &local.settings, messages));
     let reply = match messages {
         Ok(messages) => {
-            let command = Command::from(CommandKind::Send(Send { messages, ..send }));
+            let mut send = Send { messages, ..send };
+            if local.is_topic {
+                name_sender(&mut send, local.replica.clock.level(), &caller.principal);
+            }
+            let command = Command::from(CommandKind::Send(send));
             local.replica.batcher.enqueue(command, deadline)?.await?
         }
         // This may be the retry of a send that was accepted under earlier settings. It must get its original
@@ -87,6 +93,19 @@ pub(super) async fn serve(
     match reply {
         Reply::Sent(sent) => Ok(v1::SendResponse { queue_uid: local.uid, ..sent_to_proto(sent) }),
         other => Err(status::unexpected_reply(other)),
+    }
+}
+
+/// Says who sends, for the books of a topic. Only a gateway may speak for others, or anybody if there are no
+/// access rules.
+pub(super) fn name_sender(send: &mut Send, level: u32, principal: &Principal) {
+    if !Feature::UnroutedExamples.is_in(level) {
+        return;
+    }
+    if *principal == Principal::Anonymous || principal.name() == GATEWAY {
+        send.states_origin = true;
+    } else {
+        principal.name().clone_into(&mut send.sender);
     }
 }
 

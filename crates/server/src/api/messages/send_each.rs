@@ -73,5 +73,5 @@ async fn serve_one(
     request.messages = one.messages.clone();
     check_encoded(&mut request.messages, queue_path)?;
     check_large_headers(call.state, &request.messages)?;
-    send::serve(local, &request, id, call.deadline).await
+    send::serve(local, call, &request, id).await
 }

@@ -20,12 +20,12 @@ use tokio::sync::{mpsc, watch};
 use tonic::{Request, Response, Status, Streaming};
 
 use super::limits::{STREAM_COMMANDS_MAX, STREAM_WRITE_DEADLINE};
-use super::send::sent_to_proto;
+use super::send::{name_sender, sent_to_proto};
 use super::{
     FrameStream, MessagesApi, Pipeline, accept_encoded, check_large_headers, first_frame, frame_channel,
     queue_target, relay, stored_reply,
 };
-use crate::auth::authorize;
+use crate::auth::authorize::{self, Principal};
 use crate::convert;
 use crate::platform;
 use crate::replica::batcher::{Urgency, WriteError};
@@ -60,7 +60,8 @@ pub(in crate::api) async fn send_stream(
             let (sender, frames) = frame_channel();
             let state = Arc::clone(&api.state);
             let to = format!("{namespace}/{queue}");
-            platform::spawn(SendSession::new(local, producer, to, state).run(first, inbound, sender));
+            let session = SendSession::new(local, producer, caller.principal.clone(), to, state);
+            platform::spawn(session.run(first, inbound, sender));
             Response::new(frames)
         }
     };
@@ -72,6 +73,7 @@ pub(in crate::api) async fn send_stream(
 struct SendSession {
     local: LocalQueue,
     producer: Id128,
+    principal: Principal,
     /// `namespace/queue`, which the messages' checksums cover.
     queue_path: String,
     state: Arc<NodeState>,
@@ -92,13 +94,20 @@ struct SendSession {
 }
 
 impl SendSession {
-    fn new(local: LocalQueue, producer: Id128, queue_path: String, state: Arc<NodeState>) -> Self {
+    fn new(
+        local: LocalQueue,
+        producer: Id128,
+        principal: Principal,
+        queue_path: String,
+        state: Arc<NodeState>,
+    ) -> Self {
         let leadership = local.replica.group.leadership();
         let term = leadership.borrow().term;
         let pipeline = Pipeline::new(local.replica.batcher.clone());
         Self {
             local,
             producer,
+            principal,
             queue_path,
             state,
             leadership,
@@ -203,6 +212,9 @@ impl SendSession {
                 mandatory: batch.mandatory,
                 ..Send::default()
             };
+            if self.local.is_topic {
+                name_sender(&mut send, level, &self.principal);
+            }
             match messages {
                 Ok(messages) => send.messages = messages,
                 Err(error) => match was_applied(&self.local, &send).await {

@@ -26,7 +26,7 @@ use tokio::time::Instant;
 use tonic::{Request, Response, Status};
 
 use super::limits::TOKEN_RANGES_MAX;
-use super::send::sent_to_proto;
+use super::send::{name_sender, sent_to_proto};
 use super::transaction_outbox::{find_or_create_outbox, outbox_name, prepare_for_outbox};
 use super::transaction_settles::settle_from_proto;
 use super::{
@@ -34,7 +34,7 @@ use super::{
     queue_target, serve_at_leader, staging, stored_reply, verify_checksums,
 };
 use crate::auth::access::Allowance;
-use crate::auth::authorize;
+use crate::auth::authorize::{self, Principal};
 use crate::auth::caller::Caller;
 use crate::convert;
 use crate::net::forward::CallKind;
@@ -101,7 +101,15 @@ pub(in crate::api) async fn transact(
     };
     let allowance = api.state.access.allowance(&caller.principal);
     let serve = async |local| {
-        serve(&api.state, local, namespace, &request, transaction_key, (deadline, &allowance)).await
+        serve(
+            &api.state,
+            local,
+            namespace,
+            &request,
+            transaction_key,
+            (deadline, &caller.principal, &allowance),
+        )
+        .await
     };
     // Search elsewhere only if the home queue is the missing one. While it exists, it has the stored reply,
     // and any other node would refer back to it.
@@ -278,7 +286,7 @@ async fn serve(
     namespace: &str,
     request: &v1::TransactRequest,
     transaction_key: TransactionKey,
-    (deadline, allowance): (Instant, &Allowance),
+    (deadline, principal, allowance): (Instant, &Principal, &Allowance),
 ) -> Result<v1::TransactResponse, Status> {
     // This call commits nothing. It only waits for the messages of earlier commits.
     if let Some(pending) = &request.arriving {
@@ -294,18 +302,18 @@ async fn serve(
     if request.home_uid.is_some_and(|uid| uid < local.uid) {
         return Ok(v1::TransactResponse { later_home_uid: local.uid, ..v1::TransactResponse::default() });
     }
-    let command = match build_transaction(state, &local, namespace, request, transaction_key, deadline).await
-    {
-        Ok(command) => command,
-        // Do not look for a stored reply here: without the catalog, nothing tells whether its messages have
-        // arrived.
-        Err(error) if request.await_arrival && status::is_transient(&error) => return Err(error),
-        // If this is a retry, the first attempt may have been applied before the cause of this rejection
-        // existed.
-        Err(rejection) => {
-            return stored_reply_or(state, &local, request, transaction_key, deadline, &rejection).await;
-        }
-    };
+    let mut command =
+        match build_transaction(state, &local, namespace, request, transaction_key, deadline).await {
+            Ok(command) => command,
+            // Do not look for a stored reply here: without the catalog, nothing tells whether its messages
+            // have arrived.
+            Err(error) if request.await_arrival && status::is_transient(&error) => return Err(error),
+            // If this is a retry, the first attempt may have been applied before the cause of this rejection
+            // existed.
+            Err(rejection) => {
+                return stored_reply_or(state, &local, request, transaction_key, deadline, &rejection).await;
+            }
+        };
     if !request.stage
         && let Err(rejection) = Box::pin(arrival::wait_for_earlier(state, &local.replica, &command)).await
     {
@@ -325,6 +333,7 @@ async fn serve(
             .into_iter()
             .for_each(|catalog| state.balancer.note_transaction(catalog, &command));
     });
+    command.sends.iter_mut().for_each(|send| name_sender(send, local.replica.clock.level(), principal));
     let via_outbox: Vec<bool> = command.sends.iter().map(|send| send.outbox_target != 0).collect();
     let settled_uids: Vec<QueueUid> = command.settles.iter().map(|settle| settle.uid).collect();
     let command = Command::from(CommandKind::Transaction(command));

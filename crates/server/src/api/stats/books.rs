@@ -9,7 +9,7 @@ use phalanx_levels::Feature;
 use phalanx_proto::books::OTHER_NAMESPACES_MAX;
 use phalanx_proto::raft::v1::{CollectStatsRequest, CollectStatsResponse};
 use phalanx_proto::v1;
-use phalanx_state_machine::books::{DELETED_SUM_NAME, QueueBooks};
+use phalanx_state_machine::books::{DELETED_SUM_NAME, QueueBooks, UnroutedSourceRow};
 use phalanx_state_machine::ids::{QueueUid, RaftGroupId, TimestampMs};
 use phalanx_state_machine::machine::BooksScope;
 use phalanx_state_machine::parts::Part;
@@ -20,6 +20,7 @@ use super::namespaces::may_observe;
 use crate::api::admin_call::{AdminCall, ExpectedQueue};
 use crate::api::page::page_size;
 use crate::api::queues::peek::queue_gone;
+use crate::auth::authorize::{Action, Target};
 use crate::replica::{CATALOG, Replica};
 use crate::routing::catalog_reader::check_supported;
 use crate::stats::books::{time_of_day_ms, to_proto};
@@ -132,9 +133,28 @@ async fn get_one(call: &AdminCall<'_, v1::GetBooksRequest>) -> Result<Response<v
     call.read_queue(&call.request.name, ExpectedQueue::Any, async |replica, entry| {
         let mut books = read(&replica, entry.uid)?;
         mark_expected(call.state.catalog(), &mut books);
+        let sources = replica.group.read(|machine| machine.unrouted_sources(entry.uid).to_vec());
+        books.unrouted = sources.into_iter().filter_map(|source| visible_source(call, source)).collect();
         Ok(books)
     })
     .await
+}
+
+/// What the caller may see of a source. A routing key is a part of its message, so examples need `browse`.
+fn visible_source(
+    call: &AdminCall<'_, v1::GetBooksRequest>,
+    UnroutedSourceRow { name, count, examples }: UnroutedSourceRow,
+) -> Option<v1::UnroutedSource> {
+    let ruled_name = if name.is_empty() { &call.request.name } else { &name };
+    let target = Target::Queue { namespace: &call.namespace, name: ruled_name };
+    let may_browse = call.state.authorizer.authorize(&call.caller.principal, Action::Browse, &target).is_ok();
+    let examples = examples.into_iter().filter(|_| may_browse).map(|example| v1::UnroutedExample {
+        routing_key: example.routing_key,
+        sender: example.sender,
+        sent_ms: example.sent_ms,
+    });
+    let is_visible = name.is_empty() || call.is_visible(&name);
+    is_visible.then(|| v1::UnroutedSource { name, count, examples: examples.collect() })
 }
 
 fn read(replica: &Replica, uid: QueueUid) -> Result<v1::Books, Status> {

@@ -443,9 +443,22 @@ impl Queue {
         if has_times {
             self.note_timed(first, now.level);
         }
+        self.finish_send(send, plan, first, ranked_end, now)
+    }
+
+    /// Counts the messages of a send that were appended from `first` on.
+    fn finish_send(
+        &mut self,
+        send: &Send,
+        plan: SendPlan,
+        first: Sequence,
+        ranked_end: Sequence,
+        now: ApplyTime,
+    ) -> Sent {
         self.totals.sent += plan.count;
         let matched = plan.routes.delivery_count();
         self.record_publish(plan.routes, ranked_end);
+        self.note_unrouted_examples(send, &plan.duplicates, now);
         Sent {
             first: if plan.count == 0 { 0 } else { first },
             count: plan.count as u32,

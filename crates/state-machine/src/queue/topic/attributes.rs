@@ -48,6 +48,10 @@ impl Attributes {
         Self::decode(payload.clone()).map_err(unreadable)
     }
 
+    pub(super) fn routing_key(&self) -> &str {
+        &self.routing_key
+    }
+
     /// Whether the message has no body.
     pub(in crate::queue) fn has_empty_body(&self) -> bool {
         self.body.is_empty()

@@ -3,6 +3,7 @@
 
 use std::ops::Range;
 
+use super::Routes;
 use crate::books::{BooksRow, EndReason, EndRow, QueueBooks};
 use crate::command::Marker;
 use crate::ids::{Offset, Sequence};
@@ -64,19 +65,24 @@ impl Queue {
     /// Notes the records of the last publish that nobody will read. They are counted when records leave,
     /// which is nearly always in the same entry, so no message needs a mark.
     pub(super) fn note_unrouted(&mut self) {
-        let Some(routes) = self.topic().map(|topic| &topic.routes) else { return };
-        if !routes.unfiltered.is_empty() || self.keeps_log() {
-            return;
-        }
-        let is_unrouted = |sequence: &Sequence| {
-            routes.matches.binary_search_by_key(sequence, |(matched, _)| *matched).is_err()
-                && self.copies_of(*sequence).is_empty()
-        };
-        let unrouted = routes.sequences.clone().filter(is_unrouted);
+        let Some(routes) = self.routes_that_may_miss() else { return };
+        let unrouted = routes.sequences.clone().filter(|sequence| self.is_unrouted(*sequence));
         let count: u64 = unrouted.map(|sequence| self.records_in(sequence)).sum();
         if count > 0 {
             self.books.counts.row.unrouted_here += count;
         }
+    }
+
+    /// The routes of the last publish, unless a subscription or the log takes every message.
+    pub(super) fn routes_that_may_miss(&self) -> Option<&Routes> {
+        Some(&self.topic()?.routes).filter(|routes| routes.unfiltered.is_empty() && !self.keeps_log())
+    }
+
+    /// Whether no filter has taken a message of the last publish.
+    pub(super) fn is_unrouted(&self, sequence: Sequence) -> bool {
+        let matches = self.topic().map_or(&[][..], |topic| &topic.routes.matches);
+        matches.binary_search_by_key(&sequence, |(matched, _)| *matched).is_err()
+            && self.copies_of(sequence).is_empty()
     }
 
     /// Counts the records of a message that is about to leave its topic.
@@ -159,7 +165,7 @@ impl Queue {
         self.retains() || self.is_compact()
     }
 
-    fn records_in(&self, sequence: Sequence) -> u64 {
+    pub(super) fn records_in(&self, sequence: Sequence) -> u64 {
         if self.is_copy(sequence) {
             return 0;
         }

@@ -39,6 +39,7 @@ mod scheduled;
 pub mod seek;
 pub mod subscription;
 mod transactions;
+mod unrouted;
 mod withheld;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,13 +1,22 @@
 //! What the books added to commands and rows.
 
-use phalanx_state_machine::books::{BooksRow, EndReason, EndRow, QueueBooks};
-use phalanx_state_machine::command::{DeleteMessages, SettleItem, TrimTopic};
+use phalanx_state_machine::books::{
+    BooksRow, EndReason, EndRow, QueueBooks, UnroutedExampleRow, UnroutedSourceRow,
+};
+use phalanx_state_machine::command::{DeleteMessages, Send, SettleItem, TrimTopic};
 use phalanx_state_machine::rows::QueueRow;
 
 use super::check;
 
-pub const NAMES: [&str; 5] =
-    ["books-settle", "books-delete", "books-trim", "row-queue-books", "row-deleted-books"];
+pub const NAMES: [&str; 7] = [
+    "books-settle",
+    "books-delete",
+    "books-trim",
+    "books-sender",
+    "books-unrouted",
+    "row-queue-books",
+    "row-deleted-books",
+];
 
 #[test]
 fn golden_books() {
@@ -29,6 +38,7 @@ fn golden_books() {
         is_upper_bound: true,
         lagging_from: Some(15),
         is_handed_over: true,
+        unrouted: Vec::new(),
     };
     check("row-queue-books", &QueueRow { books: Some(books), ..QueueRow::default() });
     let deleted = QueueBooks {
@@ -46,4 +56,13 @@ fn golden_books() {
         is_upper_bound: true,
     };
     check("row-deleted-books", &deleted);
+}
+
+#[test]
+fn golden_unrouted_examples() {
+    check("books-sender", &Send { sender: "user:ann".into(), states_origin: true, ..Send::default() });
+    let example =
+        UnroutedExampleRow { routing_key: "mails.welcome".into(), sender: "ann".into(), sent_ms: 2 };
+    let source = UnroutedSourceRow { name: "shop".into(), count: 17, examples: vec![example] };
+    check("books-unrouted", &BooksRow { unrouted: vec![source], ..BooksRow::default() });
 }
