@@ -13,6 +13,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::config::Settings;
 use crate::connection;
+use crate::management::{BriefQuestions, QUESTIONS_MAX};
 use crate::metrics::AmqpMetrics;
 use crate::publish::DirectReplies;
 use crate::registry::Registry;
@@ -21,7 +22,7 @@ use crate::users::Logins;
 
 /// Serves clients of RabbitMQ. Clones share everything.
 #[derive(Clone)]
-pub struct AmqpGateway(Arc<GatewayState>);
+pub struct AmqpGateway(pub(crate) Arc<GatewayState>);
 
 pub(crate) struct GatewayState {
     /// Tells this gateway from the others, and from earlier ones of its node.
@@ -33,6 +34,11 @@ pub(crate) struct GatewayState {
     pub(crate) message_ids: MessageIdCache,
     pub(crate) registry: Registry,
     pub(crate) connections: Connections,
+    /// Turns to ask the other gateways.
+    pub(crate) questions: Semaphore,
+    pub(crate) brief_questions: BriefQuestions,
+    /// Held from counting the connections under a limit until the new one is listed.
+    pub(crate) admission: parking_lot::Mutex<()>,
     pub(crate) metrics: AmqpMetrics,
     pub(crate) publisher: Publisher,
     pub(crate) replies: DirectReplies,
@@ -75,6 +81,9 @@ impl AmqpGateway {
             logins: Logins::start(callers.clone(), shutdown.clone()),
             message_ids: MessageIdCache::new(&callers.own(), settings.id_salt),
             registry: Registry::default(),
+            admission: parking_lot::Mutex::default(),
+            questions: Semaphore::new(QUESTIONS_MAX),
+            brief_questions: BriefQuestions::default(),
             connections: Connections::new(Self::NAME, settings.node_id, callers.clone()),
             publisher: Publisher::new(settings.memory.pool("calls", None), shutdown.clone()),
             replies: DirectReplies::new(callers.own(), callers.features().clone(), shutdown.clone()),

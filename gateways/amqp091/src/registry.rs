@@ -149,6 +149,15 @@ impl ConnectionEntry {
         listing
     }
 
+    /// Names the client for people, with what finds it in a list of connections.
+    pub(crate) fn description(&self) -> String {
+        let address = self.peer.address.map(|address| format!(" at {address}")).unwrap_or_default();
+        match self.client_property("connection_name") {
+            "" => format!("{}{address}", self.user),
+            name => format!("{}{address} ({name:.100})", self.user),
+        }
+    }
+
     pub(crate) fn consumed_queues(&self) -> Vec<String> {
         let channels = self.channel_entries.lock();
         channels

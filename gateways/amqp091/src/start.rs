@@ -31,12 +31,19 @@ const MANAGEMENT: ListenerSpec = ListenerSpec {
     dev_port: 15672,
     dev_hint: "http://guest:guest@{address}/api/overview",
 };
+const PROMETHEUS: ListenerSpec = ListenerSpec {
+    key: "gateway.amqp.prometheus_listen",
+    transport: Transport::Http,
+    title: "RabbitMQ's metrics",
+    dev_port: 0,
+    dev_hint: "http://{address}/metrics",
+};
 
 impl Gateway for AmqpGateway {
     const NAME: &'static str = "amqp";
     const SYSTEM: &'static str = "RabbitMQ";
     const INSPECTOR: Option<&'static dyn MessageInspector> = Some(&crate::inspect::Inspector);
-    const LISTENERS: &'static [ListenerSpec] = &[AMQP, MANAGEMENT];
+    const LISTENERS: &'static [ListenerSpec] = &[AMQP, MANAGEMENT, PROMETHEUS];
     const KINDS: &'static [Kind] = objects::KINDS;
     const RECORD_KINDS: &'static [&'static str] = &[records::KIND];
     type Config = Settings;
@@ -64,13 +71,18 @@ impl Gateway for AmqpGateway {
     fn start(mut settings: Settings, mut context: GatewayContext) -> BoxFuture<'static, ()> {
         let amqp = context.take_listener(AMQP.key);
         let management = context.take_listener(MANAGEMENT.key);
+        let prometheus = context.take_listener(PROMETHEUS.key);
         settings.id_salt = context.cluster_id.to_u128() as u64;
         settings.node_id = context.node.id;
         settings.is_dev = context.node.is_dev;
         settings.memory = context.node.memory;
         settings.console = context.node.console;
         settings.node_name = node_name(context.node.id);
-        for (listener, plain, encrypted) in [(&amqp, "amqp", "amqp/ssl"), (&management, "http", "https")] {
+        for (listener, plain, encrypted) in [
+            (&amqp, "amqp", "amqp/ssl"),
+            (&management, "http", "https"),
+            (&prometheus, "http/prometheus", "https/prometheus"),
+        ] {
             if let Some(listener) = listener
                 && let Ok(address) = listener.address.parse()
             {
@@ -81,12 +93,18 @@ impl Gateway for AmqpGateway {
         let gateway = Self::new(settings, context.callers, &context.metrics, shutdown.clone());
         context.objects.serve(Arc::new(AmqpObjects::new(gateway.clone())));
         context.interfaces.offer::<dyn Broker>(Arc::new(gateway.clone()));
+        let prometheus =
+            prometheus.map(|listener| gateway.clone().serve_scrapes(listener.clients, shutdown.clone()));
         let management =
             management.map(|listener| gateway.clone().serve_management(listener.clients, shutdown));
         // Even without a listener, `serve` ends the gateway's background work at the shutdown.
         let clients = amqp.map_or_else(|| stream::pending().boxed(), |listener| listener.clients);
         Box::pin(async move {
-            tokio::join!(OptionFuture::from(management), gateway.serve(clients));
+            tokio::join!(
+                OptionFuture::from(management),
+                OptionFuture::from(prometheus),
+                gateway.serve(clients)
+            );
         })
     }
 }

@@ -3,8 +3,8 @@
 use std::pin::pin;
 use std::sync::Arc;
 
-use futures::future::BoxFuture;
-use phalanx_amqp10_wire::{Error as AmqpError, Role};
+use futures::future::{BoxFuture, OptionFuture};
+use phalanx_amqp10_wire::{Error as AmqpError, Role, condition};
 use phalanx_gateway::metrics::GaugeGuard;
 use phalanx_gateway_amqp10_kit::connection::Link;
 use phalanx_gateway_amqp10_kit::port::{OpenClient, Service, forced, stopping};
@@ -57,7 +57,15 @@ async fn serve_links(
     let mut closed = listed.guard.closed();
     let idle_timeout_ms = scope.state.settings.idle_timeout_ms;
     let broker = scope.state.rabbitmq.as_ref().filter(|_| scope.connection.service_bus.is_none());
-    let listing = broker.map(|broker| broker.list(client, scope, idle_timeout_ms));
+    let admitted = OptionFuture::from(broker.map(|broker| broker.list(client, scope, idle_timeout_ms))).await;
+    let listing = match admitted.transpose() {
+        Ok(listing) => listing,
+        Err(error) => {
+            return client
+                .refuse(AmqpError::new(condition::RESOURCE_LIMIT_EXCEEDED, error.description))
+                .await;
+        }
+    };
     let mut closed_by_api: BoxFuture<'static, String> = Box::pin(std::future::pending());
     if let Some(listing) = &listing {
         scope.connection.rabbitmq_listing.get_or_init(|| Arc::downgrade(listing));

@@ -96,6 +96,16 @@ impl LoginOrigin {
 }
 
 impl Caller {
+    /// The caller and its address for people, such as `ann at 10.0.0.7:51234`.
+    #[must_use]
+    pub fn description(&self) -> String {
+        match self.address {
+            Some(address) if self.user.is_empty() => address.to_string(),
+            Some(address) => format!("{} at {address}", self.user),
+            None => self.user.clone(),
+        }
+    }
+
     /// The caller who has proven that access rules call it `name`.
     #[must_use]
     pub fn proven(name: &str, expires_at: Option<Instant>) -> Self {

@@ -232,7 +232,8 @@ impl Callers {
     }
 
     /// The caller of [`Self::own`].
-    pub(crate) fn own_caller(&self) -> Caller {
+    #[must_use]
+    pub fn own_caller(&self) -> Caller {
         if self.directory.is_proof_required() { Caller::proven(OWN_NAME, None) } else { Caller::default() }
     }
 

@@ -10,9 +10,9 @@ use phalanx_gateway::Scope;
 use phalanx_gateway_amqp10_kit::connection::{CHANNEL_MAX, FRAME_BYTES_MAX};
 use phalanx_gateway_amqp10_kit::delivery::consumer_name;
 use phalanx_gateway_amqp10_kit::port::OpenClient;
-use phalanx_gateway_amqp10_kit::rabbitmq::Listing;
+use phalanx_gateway_amqp10_kit::rabbitmq::{Listing, Response};
 
-use crate::gateway::GatewayState;
+use crate::AmqpGateway;
 use crate::message::amqp10::values::to_table;
 use crate::registry::{ConnectionEntry, ConsumerInfo, Registration, connection_name};
 use crate::topology::host_name;
@@ -31,12 +31,13 @@ struct ListedReceiver {
 }
 
 impl ListedConnection {
-    pub(super) fn new(
-        gateway: &GatewayState,
+    pub(super) fn admit<'a>(
+        broker: &'a AmqpGateway,
         client: &OpenClient,
         scope: &Scope,
         idle_timeout_ms: u32,
-    ) -> Self {
+    ) -> Response<'a, Arc<dyn Listing>> {
+        let gateway = broker.state();
         let id = gateway.registry.next_id();
         let entry = Arc::new(ConnectionEntry {
             id,
@@ -56,7 +57,10 @@ impl ListedConnection {
             tally: Default::default(),
             failure: Default::default(),
         });
-        Self { _registration: gateway.registry.register(&entry, gateway.topology.cluster_tally()), entry }
+        Box::pin(async move {
+            let listed = Self { _registration: broker.admit_connection(&entry).await?, entry };
+            Ok(Arc::new(listed) as Arc<dyn Listing>)
+        })
     }
 }
 

@@ -67,8 +67,13 @@ impl Broker for AmqpGateway {
         self.registry().note_amqp10();
     }
 
-    fn list(&self, client: &OpenClient, scope: &Scope, idle_timeout_ms: u32) -> Arc<dyn Listing> {
-        Arc::new(ListedConnection::new(&self.state(), client, scope, idle_timeout_ms))
+    fn list<'a>(
+        &'a self,
+        client: &OpenClient,
+        scope: &Scope,
+        idle_timeout_ms: u32,
+    ) -> Response<'a, Arc<dyn Listing>> {
+        ListedConnection::admit(self, client, scope, idle_timeout_ms)
     }
 
     fn open<'a>(&'a self, login: Login, namespace: &'a str) -> Response<'a, Arc<dyn Session>> {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use phalanx_client::Message;
 use phalanx_client::headers::amqp10::SUBJECT;
+use phalanx_gateway::publish::UnroutedOrigin;
 use phalanx_gateway_amqp10_kit::Error;
 use phalanx_gateway_amqp10_kit::message::{jms, text_header};
 use phalanx_gateway_amqp10_kit::rabbitmq::Address;
@@ -14,6 +15,7 @@ use tokio::time::Instant;
 use super::Amqp10Session;
 use crate::codec::SHORT_STRING_BYTES_MAX;
 use crate::message::amqp10;
+use crate::objects::exchange_name;
 use crate::publish::{ENTRY_BYTES, ReplyAddress, Target};
 
 enum Receivers {
@@ -39,7 +41,11 @@ impl Amqp10Session {
         };
         let targets = if let Receivers::Queues(targets) = &receivers { &targets[..] } else { &[] };
         transfer.reserve(encoded_bytes([&message]) + targets.len() * ENTRY_BYTES).await;
-        let publication = transfer.into_routed_publication(self.session.unrouted());
+        let publication = transfer.into_routed_publication(self.session.unrouted(), || {
+            let subject = text_header(&message, SUBJECT).unwrap_or_default();
+            let (exchange, key) = exchange_and_key(address, subject).unwrap_or_default();
+            UnroutedOrigin::new(exchange_name(exchange), key, &self.session.caller.description())
+        });
         if let Receivers::Requester(requester) = receivers {
             return self.gateway.replies.send(publisher, requester, publication, (&message).into());
         }

@@ -11,7 +11,7 @@ use std::task::{Context, Poll};
 use futures::FutureExt as _;
 use futures::channel::oneshot;
 use phalanx_client::EncodedMessage;
-use phalanx_gateway::publish::{Outcome, OutcomeListener, Publication};
+use phalanx_gateway::publish::{Outcome, OutcomeListener, Publication, UnroutedOrigin};
 use tokio::time::Instant;
 
 use super::{BarrierGuard, TICK, precondition_failed};
@@ -20,6 +20,7 @@ use crate::connection::{BlockedGuard, Charge, Connection};
 use crate::error::{ReplyCode, ReplyError};
 use crate::limits::BLOCKED_AFTER;
 use crate::message::AmqpMessage;
+use crate::objects::exchange_name;
 use crate::statistics::{Event, Tally};
 
 const NO_ROUTE: u16 = 312;
@@ -120,7 +121,13 @@ impl Confirms {
             // Its publisher gets an unroutable message back, so that one has not ended here.
             return Publication::of_run(count, listener);
         }
-        Publication::of_run(count, self.connection.session.unrouted().before(listener))
+        let messages = Arc::clone(messages);
+        let entry = Arc::clone(&self.connection.entry);
+        let origin_of = move |position: usize| {
+            let message = AmqpMessage::from_message(messages[position].to_message(), "");
+            UnroutedOrigin::new(exchange_name(&message.exchange), &message.routing_key, &entry.description())
+        };
+        Publication::of_run(count, self.connection.session.unrouted().before(listener, origin_of))
     }
 
     /// Drops the guard when all publishes so far have their outcomes.

@@ -25,6 +25,8 @@ use crate::message::frame_limit::fit_into_frame;
 use crate::registry::ConsumerInfo;
 use crate::statistics::Event;
 use crate::topology::QueueStatus;
+use crate::topology::arguments::from_table;
+use crate::topology::keys::{self, Place};
 
 #[derive(Default)]
 pub(super) struct StreamConsumers {
@@ -120,6 +122,7 @@ impl Channel {
                 connection.session.vhost()
             )));
         }
+        keys::check_arguments(Place::StreamConsumer, &from_table(&method.arguments))?;
         if method.no_ack {
             queues.refuse_stream(stream, "automatic acknowledgement")?;
         }
@@ -247,7 +250,7 @@ fn read_request(arguments: &FieldTable) -> Result<StreamRequest, ReplyError> {
     let values = arguments.get("x-stream-filter").map(|filter| {
         let values = filter.as_array().unwrap_or(std::slice::from_ref(filter));
         let texts: Option<_> = values.iter().map(|value| value.as_str().map(str::to_owned)).collect();
-        texts.ok_or_else(|| invalid("x-stream-filter", "a string, or an array of strings"))
+        texts.filter(|_| !values.is_empty()).ok_or_else(|| invalid("x-stream-filter", "one or more strings"))
     });
     Ok(StreamRequest {
         start: start.ok_or_else(|| {

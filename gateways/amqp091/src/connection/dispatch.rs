@@ -15,6 +15,7 @@ use super::content::Assembler;
 use super::input::Input;
 use super::memory::{Account, Charge};
 use super::{Connection, ConnectionEnd, login};
+use crate::AmqpGateway;
 use crate::channel::{Barrier, Channel, Command};
 use crate::codec::method::{BasicPublish, ChannelCloseOk, ConnectionUpdateSecretOk};
 use crate::codec::run::RunItem;
@@ -162,6 +163,12 @@ impl Dispatcher {
                 let id = method.id();
                 let account = if id == BasicPublish::ID { &self.publishes } else { &self.methods };
                 account.wait_for_room(0, &self.connection).await;
+                if channel != 0 && matches!(method, Method::ChannelOpen(_)) {
+                    let gateway = AmqpGateway(Arc::clone(&self.connection.gateway));
+                    let admitted =
+                        Box::pin(gateway.admit_channel(&self.connection.entry, self.channels.len()));
+                    admitted.await.map_err(|error| ConnectionEnd::Failed(error, id))?;
+                }
                 let handled = match channel {
                     0 => Box::pin(self.connection_method(method)).await,
                     _ => self.channel_method(channel, method, bytes),

@@ -9,12 +9,13 @@ use tokio::io::AsyncWrite;
 use super::input::Input;
 use super::output::Output;
 use super::{Connection, ConnectionEnd, has_capability, login, write_now};
+use crate::AmqpGateway;
 use crate::codec::method::{ConnectionOpen, ConnectionStart, ConnectionTune, ConnectionTuneOk};
 use crate::codec::{FRAME_BYTES_MIN, FieldTable, Method};
 use crate::error::{ReplyCode, ReplyError};
 use crate::gateway::GatewayState;
 use crate::limits::{CHANNEL_MAX, FRAME_BYTES_MAX, HANDSHAKE_TIMEOUT};
-use crate::registry::{ConnectionEntry, connection_name};
+use crate::registry::{ConnectionEntry, Registration, connection_name};
 use crate::users::LoggedIn;
 
 const CAPABILITIES: [&str; 9] = [
@@ -35,7 +36,7 @@ pub(super) async fn open(
     peer: &Peer,
     input: &mut Input,
     socket: &mut (impl AsyncWrite + Unpin),
-) -> Result<Arc<Connection>, ConnectionEnd> {
+) -> Result<(Arc<Connection>, Registration), ConnectionEnd> {
     write_now(socket, start(&gateway, peer)).await?;
     let started = match input.next_method(HANDSHAKE_TIMEOUT).await? {
         Method::ConnectionStartOk(started) => started,
@@ -85,9 +86,11 @@ pub(super) async fn open(
         tally: Default::default(),
         failure: Default::default(),
     });
+    let admitted = AmqpGateway(Arc::clone(&gateway)).admit_connection(&entry).await;
+    let registration = admitted.map_err(|error| ConnectionEnd::Failed(error, ConnectionOpen::ID))?;
     let sender = session.sender();
     let output = Output::new(tuned.frame_max as usize, &gateway.delivery_memory, &caller.revoked);
-    Ok(Arc::new(Connection {
+    let connection = Arc::new(Connection {
         listing: entry.list_in(&gateway.connections, &caller),
         gateway,
         session,
@@ -95,7 +98,8 @@ pub(super) async fn open(
         sender,
         output,
         caller: tokio::sync::watch::Sender::new(caller),
-    }))
+    });
+    Ok((connection, registration))
 }
 
 fn start(gateway: &GatewayState, peer: &Peer) -> ConnectionStart {

@@ -76,7 +76,7 @@ pub(crate) async fn serve(gateway: Arc<GatewayState>, mut accepted: Accepted) {
     let opening = Box::pin(handshake::open(Arc::clone(&gateway), &accepted.peer, &mut input, &mut socket));
     let (end, last) = match gateway.shutdown.run_until_cancelled(opening).await {
         None => return,
-        Some(Ok(connection)) => (connection.run(&mut input, &mut socket).await, None),
+        Some(Ok((connection, _listed))) => (connection.run(&mut input, &mut socket).await, None),
         Some(Err(end)) => {
             let last = end.last_method();
             (end, last)
@@ -148,7 +148,6 @@ impl Connection {
         input: &mut Input,
         socket: &mut (impl AsyncWrite + Unpin),
     ) -> ConnectionEnd {
-        let _listed = self.gateway.registry.register(&self.entry, self.gateway.topology.cluster_tally());
         let _counted = GaugeGuard::new(&self.gateway.metrics.connections);
         self.output.send(0, ConnectionOpenOk::default());
         let mut dispatcher = Dispatcher::new(Arc::clone(&self));

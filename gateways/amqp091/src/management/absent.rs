@@ -2,6 +2,7 @@
 //! endpoints exist and return empty lists.
 
 use super::call::Call;
+use super::definitions::list_parameters;
 use super::reply::{ApiError, Reply, Result};
 
 pub(super) async fn answer(call: &Call<'_>, path: &[&str]) -> Result<Reply> {
@@ -14,16 +15,18 @@ pub(super) async fn answer(call: &Call<'_>, path: &[&str]) -> Result<Reply> {
 
 async fn list(call: &Call<'_>, path: &[&str]) -> Result<Reply> {
     match path {
-        ["parameters" | "topic-permissions" | "vhost-limits" | "user-limits"]
-        | ["extensions" | "shovels" | "federation-links" | "deprecated-features"]
-        | ["parameters", _]
+        ["parameters"] | ["parameters", _] | ["parameters", _, _] => {
+            let mut parameters = list_parameters(call, path.get(2)).await?;
+            parameters.retain(|one| path.get(1).is_none_or(|component| one["component"] == *component));
+            Ok(Reply::list(parameters))
+        }
+        ["topic-permissions" | "extensions" | "shovels" | "federation-links" | "deprecated-features"]
         | ["stream", "connections" | "publishers" | "consumers"]
         | ["deprecated-features", "used"] => Ok(Reply::list([])),
-        ["parameters", _, host]
-        | ["vhost-limits" | "shovels" | "federation-links", host]
+        ["shovels" | "federation-links", host]
         | ["stream", "connections" | "publishers" | "consumers", host]
         | ["vhosts", host, "topic-permissions"] => call.session(host).await.map(|_| Reply::list([])),
-        ["user-limits", user] | ["users", user, "topic-permissions"] => {
+        ["users", user, "topic-permissions"] => {
             call.users().list().await?.get(*user).map(|_| Reply::list([])).ok_or_else(ApiError::not_found)
         }
         _ => Err(ApiError::unsupported()),
@@ -35,7 +38,6 @@ fn refusal(path: &[&str]) -> ApiError {
     ApiError::bad_request(match path {
         ["parameters", ..] => "Phalanx has no shovels, federation or other components with parameters",
         ["topic-permissions", ..] => "Phalanx has no topic permissions: its rules do not see routing keys",
-        ["vhost-limits" | "user-limits", ..] => "Phalanx does not have these limits: use its quotas",
         _ => return ApiError::unsupported(),
     })
 }

@@ -9,7 +9,6 @@ use parking_lot::Mutex;
 use phalanx_client::{AccessAction, Admin};
 use phalanx_gateway::http::credentials;
 use phalanx_gateway::{Caller, LoginError, LoginOrigin, Reservation, Resource};
-use tokio::sync::Semaphore;
 
 use super::ManagementApi;
 use super::fields::{Fields, count_values};
@@ -28,7 +27,6 @@ const JSON_VALUE_BYTES: usize = 256;
 pub(super) struct Call<'a> {
     pub(super) gateway: &'a AmqpGateway,
     pub(super) rates: &'a Rates,
-    pub(super) questions: &'a Semaphore,
     pub(super) caller: Caller,
     /// The tags of an imported user: see [`LoggedIn::imported_tags`].
     pub(super) imported_tags: Option<Vec<String>>,
@@ -50,16 +48,20 @@ impl<'a> Call<'a> {
             return Err(refused());
         };
         let login = api.gateway.logins().log_in(shown.as_credentials(), origin);
-        let LoggedIn { caller, imported_tags } = login.await.map_err(|error| match error {
+        let login = login.await.map_err(|error| match error {
             LoginError::Refused(_) => refused(),
             LoginError::Unavailable(why) => ApiError::new(StatusCode::SERVICE_UNAVAILABLE, why),
         })?;
+        Ok(Self::new(api, request, login))
+    }
+
+    pub(super) fn new(api: &'a ManagementApi, request: &'a Request<Bytes>, login: LoggedIn) -> Self {
+        let LoggedIn { caller, imported_tags } = login;
         let query = form_urlencoded::parse(request.uri().query().unwrap_or_default().as_bytes());
         let method = if request.method() == "HEAD" { "GET" } else { request.method().as_str() };
-        Ok(Self {
+        Self {
             gateway: &api.gateway,
             rates: &api.rates,
-            questions: &api.questions,
             caller,
             imported_tags,
             method,
@@ -67,7 +69,7 @@ impl<'a> Call<'a> {
             query: query.into_owned().collect(),
             memory: Mutex::new(api.memory.empty_reservation()),
             warnings: Mutex::default(),
-        })
+        }
     }
 
     /// Tells the client what the response lacks, or which part of its request has no effect.

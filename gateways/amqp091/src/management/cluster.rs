@@ -17,6 +17,12 @@ const EXCHANGE_TYPES: [&str; 6] =
 const FEATURE_FLAGS: [&str; 2] = ["quorum_queue", "stream_queue"];
 
 pub(super) async fn answer(call: &Call<'_>, path: &[&str]) -> Result<Reply> {
+    // Scripts enable the flags that they need without looking at them first.
+    if let ("PUT", ["feature-flags", name, "enable"]) = (call.method, path)
+        && FEATURE_FLAGS.contains(name)
+    {
+        return Ok(Reply::NoContent);
+    }
     if call.method != "GET" {
         return change(call, path).await;
     }
@@ -56,12 +62,13 @@ async fn change(call: &Call<'_>, path: &[&str]) -> Result<Reply> {
 fn contexts(call: &Call<'_>) -> Value {
     let listeners = call.gateway.settings().listeners.iter().filter(|(name, _)| name.starts_with("http"));
     let contexts = listeners.map(|(protocol, address)| {
+        let plugin = if protocol.ends_with("prometheus") { "Prometheus" } else { "Management" };
         json!({
             "node": call.node_name(),
-            "description": "RabbitMQ Management",
+            "description": format!("RabbitMQ {plugin}"),
             "path": "/",
             "port": address.port().to_string(),
-            "ssl": *protocol == "https",
+            "ssl": protocol.starts_with("https"),
         })
     });
     contexts.collect()

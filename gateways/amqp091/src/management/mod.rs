@@ -4,8 +4,10 @@
 //! [`Session`](crate::topology::Session), so it has the same permissions.
 
 mod absent;
+mod admission;
 pub(crate) mod amqp10;
 pub(crate) mod bindings;
+mod brief_questions;
 mod call;
 mod certificates;
 mod cluster;
@@ -18,6 +20,7 @@ mod figures;
 mod form;
 mod health;
 pub(crate) mod hosts;
+mod limits;
 mod listed;
 mod listing;
 pub(crate) mod messages;
@@ -46,20 +49,25 @@ use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
 use crate::AmqpGateway;
+use crate::users::LoggedIn;
+pub(crate) use brief_questions::BriefQuestions;
 use call::Call;
 pub use definitions::{ImportProblem, ImportReport, import_definitions, import_dev_definitions};
+pub(crate) use peers::QUESTIONS_MAX;
 use rates::Rates;
 use reply::{ApiError, Reply, Result};
 
 /// A body has room for the largest message in Base64.
 const LIMITS: HttpLimits = HttpLimits { connections: 1_024, body_bytes: 24 << 20, body_copies: 4 };
+/// A scrape has no body.
+const SCRAPE_LIMITS: HttpLimits = HttpLimits { connections: 64, body_bytes: 1 << 10, body_copies: 1 };
 
 /// What the requests to one listener share.
 struct ManagementApi {
     gateway: AmqpGateway,
     rates: Rates,
-    /// Turns to ask the other gateways.
-    questions: Semaphore,
+    /// Whether the listener serves only the metrics, which it gives to anybody.
+    is_for_scrapes: bool,
     /// Memory for parsed requests and for responses.
     memory: MemoryPool,
 }
@@ -67,25 +75,38 @@ struct ManagementApi {
 impl AmqpGateway {
     /// Serves the management API until `shutdown`, and then finishes the open requests.
     pub async fn serve_management(self, incoming: IncomingClients, shutdown: CancellationToken) {
-        let guard = self.management_guard();
+        self.serve_http(incoming, shutdown, false).await;
+    }
+
+    /// Serves the metrics without a login, as RabbitMQ does on port 15692.
+    pub(crate) async fn serve_scrapes(self, incoming: IncomingClients, shutdown: CancellationToken) {
+        self.serve_http(incoming, shutdown, true).await;
+    }
+
+    async fn serve_http(self, incoming: IncomingClients, shutdown: CancellationToken, is_for_scrapes: bool) {
+        let guard = if is_for_scrapes {
+            self.guard("http/prometheus", Login::None)
+        } else {
+            self.guard("http", Login::of(self.callers()))
+        };
+        let limits = if is_for_scrapes { SCRAPE_LIMITS } else { LIMITS };
         let server =
-            HttpServer::new(guard, LIMITS, &self.settings().memory, shutdown.clone()).with_slow_readers();
+            HttpServer::new(guard, limits, &self.settings().memory, shutdown.clone()).with_slow_readers();
         let memory = server.response_memory().clone();
-        let api = Arc::new(ManagementApi::new(self, memory));
+        let api = Arc::new(ManagementApi { is_for_scrapes, ..ManagementApi::new(self, memory) });
         let service = move |request| {
             let api = Arc::clone(&api);
             async move { api.serve(request).await }
         };
         let serve = move |accepted| server.clone().serve(accepted, service.clone());
-        phalanx_gateway::accept(incoming, Arc::new(Semaphore::new(LIMITS.connections)), &shutdown, serve)
+        phalanx_gateway::accept(incoming, Arc::new(Semaphore::new(limits.connections)), &shutdown, serve)
             .await;
     }
 
-    fn management_guard(&self) -> Guard {
+    fn guard(&self, listener: &str, login: Login) -> Guard {
         let mut listeners = self.settings().listeners.iter();
-        let is_on_loopback =
-            listeners.any(|(protocol, address)| *protocol == "http" && address.ip().is_loopback());
-        let login = match Login::of(self.callers()) {
+        let is_on_loopback = listeners.any(|(name, address)| *name == listener && address.ip().is_loopback());
+        let login = match login {
             Login::None if is_on_loopback => Login::NoneOnLoopback,
             login => login,
         };
@@ -97,10 +118,14 @@ impl AmqpGateway {
 
 impl ManagementApi {
     fn new(gateway: AmqpGateway, memory: MemoryPool) -> Self {
-        Self { gateway, rates: Rates::default(), questions: Semaphore::new(peers::QUESTIONS_MAX), memory }
+        Self { gateway, rates: Rates::default(), is_for_scrapes: false, memory }
     }
 
     async fn serve(&self, request: Request<Bytes>) -> Response<ResponseBody> {
+        if self.is_for_scrapes {
+            let reply = Box::pin(self.scrape(&request)).await;
+            return reply.unwrap_or_else(Reply::from).into_response().map(ResponseBody::from);
+        }
         if request.method() != "POST" {
             return self.respond(request).await.map(ResponseBody::from);
         }
@@ -110,6 +135,13 @@ impl ManagementApi {
             memory.grow(bytes.len());
             ResponseBody::counted(bytes, memory)
         })
+    }
+
+    /// Reads in the gateway's own name, since nobody has logged in.
+    async fn scrape(&self, request: &Request<Bytes>) -> Result<Reply> {
+        let path = request.uri().path().strip_prefix("/metrics").ok_or_else(ApiError::not_found)?;
+        let login = LoggedIn { caller: self.gateway.callers().own_caller(), imported_tags: None };
+        prometheus::answer(&Call::new(self, request, login), path).await
     }
 
     async fn respond(&self, request: Request<Bytes>) -> Response<Bytes> {
@@ -161,6 +193,8 @@ impl ManagementApi {
                 permissions::answer(&call, &path).await
             }
             ["vhosts" | "users", _, "topic-permissions"] => absent::answer(&call, &path).await,
+            ["vhost-limits", rest @ ..] => limits::answer_for_hosts(&call, rest).await,
+            ["user-limits", rest @ ..] => limits::answer_for_users(&call, rest).await,
             ["global-parameters", rest @ ..] => parameters::answer(&call, rest).await,
             ["cluster-name"] => parameters::answer_cluster_name(&call).await,
             ["nodes", rest @ ..] => nodes::answer(&call, rest).await,

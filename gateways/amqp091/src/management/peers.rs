@@ -1,4 +1,4 @@
-//! What the management API asks the gateways of all nodes, and their answers (docs/adr/0103).
+//! What the management API asks the gateways of all nodes, and their answers (docs/adr/0105).
 //!
 //! The asking gateway has authorized its client. Gateways of different versions exchange these types as JSON,
 //! so a new field needs a default.
@@ -18,8 +18,9 @@ use super::reply::{ApiError, Result};
 use crate::AmqpGateway;
 use crate::statistics::{Shares, Subject};
 
-/// Questions of one gateway at a time. A node relays 64 for all gateways together, including Kafka's.
-pub(super) const QUESTIONS_MAX: usize = 8;
+/// Questions of one kind from a gateway at a time. A node relays 64 for all gateways together, including
+/// Kafka's.
+pub(crate) const QUESTIONS_MAX: usize = 8;
 /// How long a question waits for its turn and for the node's relay, which gives up on a silent node earlier.
 const QUESTION_WAIT: Duration = Duration::from_secs(10);
 const INCOMPLETE: &str = "the figures lack a node that is not running, or that runs an older version";
@@ -40,6 +41,8 @@ pub(super) enum Question {
     Status {
         user: Option<String>,
     },
+    /// Counts the connections that match, and their channels.
+    Usage(Filter),
     /// Each side learns the counts that the other knows.
     Counts(Vec<(Subject, Shares)>),
 }
@@ -85,7 +88,7 @@ impl AmqpGateway {
         serde_json::to_vec(&answer).ok()
     }
 
-    fn answer_question(&self, question: &Question) -> Answer {
+    pub(super) fn answer_question(&self, question: &Question) -> Answer {
         let node = self.settings().node_id;
         let mut answer = Answer { gateway: self.state().id, node, ..Answer::default() };
         match question {
@@ -108,6 +111,11 @@ impl AmqpGateway {
                 }
                 answer.blocks_publishers = self.registry().blocks_publishers();
                 answer.listeners = nodes::listeners(self.settings());
+            }
+            Question::Usage(filter) => {
+                let connections = filter.connections(self);
+                answer.connection_count = connections.len();
+                answer.channel_count = connections.iter().map(|connection| connection.channel_count()).sum();
             }
             Question::Counts(subjects) => {
                 let merge =
@@ -132,7 +140,11 @@ pub(super) async fn ask(call: &Call<'_>, question: &Question) -> (Vec<Answer>, G
     if call.gateway.settings().is_dev {
         return (answers, Gaps::default());
     }
-    let gaps = match tokio::time::timeout(QUESTION_WAIT, Box::pin(ask_others(call, question))).await {
+    let asking = async {
+        let _turn = call.gateway.0.questions.acquire().await;
+        ask_others(call.gateway, question).await
+    };
+    let gaps = match tokio::time::timeout(QUESTION_WAIT, Box::pin(asking)).await {
         Ok(Ok((others, gaps))) => {
             answers.extend(others);
             gaps
@@ -144,11 +156,10 @@ pub(super) async fn ask(call: &Call<'_>, question: &Question) -> (Vec<Answer>, G
     (answers, gaps)
 }
 
-async fn ask_others(call: &Call<'_>, question: &Question) -> Result<(Vec<Answer>, Gaps)> {
-    let _turn = call.questions.acquire().await;
-    let body =
-        serde_json::to_vec(&(call.gateway.state().id, question)).expect("all keys are numbers or text");
-    let found = ask_peers(&call.gateway.callers().own(), AmqpGateway::NAME, &body).await?;
+pub(super) async fn ask_others(gateway: &AmqpGateway, question: &Question) -> Result<(Vec<Answer>, Gaps)> {
+    let state = gateway.state();
+    let body = serde_json::to_vec(&(state.id, question)).expect("all keys are numbers or text");
+    let found = ask_peers(&gateway.callers().own(), AmqpGateway::NAME, &body).await?;
     let mut answers = Vec::new();
     for body in found.bodies {
         let answer: Option<Answer> = serde_json::from_slice(&body)

@@ -5,13 +5,17 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
+use futures::{StreamExt as _, TryStreamExt as _, stream};
 use http::StatusCode;
 use phalanx_client::{AccessAction, ClusterStatus, QueueOrder, QueueStats, QueueStatsQuery};
 
+use super::brief_questions::ask_others_briefly;
 use super::call::Call;
+use super::peers::Question;
+use super::queues;
 use super::reply::{ApiError, Reply, Result};
 use crate::statistics::Event;
-use crate::topology::is_client_queue;
+use crate::topology::{PARALLEL_CALLS, Session, is_client_queue, list_streams};
 
 /// The labels of the metrics whose names begin with `global_`.
 const PROTOCOL: &str = r#"{protocol="amqp091"}"#;
@@ -153,7 +157,7 @@ async fn led_queues(call: &Call<'_>, status: &ClusterStatus) -> Result<QueueValu
     let hosts = repeated(call, "vhost");
     let mut sessions = call.sessions(None).await?;
     sessions.retain(|session| hosts.is_empty() || hosts.iter().any(|host| host == session.vhost()));
-    for session in sessions {
+    for session in &sessions {
         let mut query = QueueStatsQuery::default();
         query.order = QueueOrder::Name;
         query.limit = PAGE_QUEUES_MAX;
@@ -175,7 +179,42 @@ async fn led_queues(call: &Call<'_>, status: &ClusterStatus) -> Result<QueueValu
             }
         }
     }
+    let streams = led_streams(call, &sessions, &shards).await?;
+    queues.extend(
+        streams.into_iter().map(|(labels, stats)| (labels, QUEUE_METRICS.map(|(.., value)| value(&stats)))),
+    );
     Ok(queues)
+}
+
+/// The streams in these shards with their labels, in the form of queues.
+async fn led_streams(
+    call: &Call<'_>,
+    sessions: &[Session],
+    shards: &[u64],
+) -> Result<Vec<(String, QueueStats)>> {
+    let mut streams = Vec::new();
+    for session in sessions {
+        let mut listed = list_streams(session.client(), session.features()).await?;
+        listed.retain(|stream| shards.contains(&stream.shard));
+        let reads = stream::iter(listed).map(|stream| queues::find(session, stream.name.clone()));
+        let found: Vec<_> = reads.buffered(PARALLEL_CALLS).try_collect().await?;
+        streams.extend(found.into_iter().flatten().map(|info| (session.vhost(), info)));
+    }
+    if streams.is_empty() {
+        return Ok(Vec::new());
+    }
+    let question = Question::Status { user: None };
+    let own = call.gateway.answer_question(&question);
+    let mut gateways = ask_others_briefly(call.gateway, question).await;
+    gateways.push(own);
+    let described = streams.into_iter().map(|(host, info)| {
+        let mut stats = QueueStats::default();
+        stats.waiting = info.ready;
+        stats.bytes = info.bytes;
+        stats.consumers = gateways.iter().filter_map(|one| one.stream_consumers.get(&info.queue.uid)).sum();
+        (labels(&[("vhost", host), ("queue", &info.queue.name)]), stats)
+    });
+    Ok(described.collect())
 }
 
 fn add_identity(page: &mut Page, call: &Call<'_>, status: &ClusterStatus, endpoint: &str) {

@@ -22,9 +22,10 @@ pub(super) fn admit(call: &Call<'_>, path: &[&str]) -> Result<()> {
     let sufficient: &[&str] = match (call.method, path) {
         (_, ["policies" | "operator-policies" | "parameters", ..]) => &[POLICYMAKER, ADMINISTRATOR],
         (_, ["definitions" | "all-configuration" | "rebalance", ..]) => &[ADMINISTRATOR],
-        ("PUT" | "POST" | "DELETE", ["vhosts" | "global-parameters" | "cluster-name", ..]) => {
-            &[ADMINISTRATOR]
-        }
+        (
+            "PUT" | "POST" | "DELETE",
+            ["vhosts" | "vhost-limits" | "global-parameters" | "cluster-name", ..],
+        ) => &[ADMINISTRATOR],
         _ => &["management", POLICYMAKER, MONITORING, ADMINISTRATOR],
     };
     if tags.iter().any(|tag| sufficient.contains(&tag.as_str())) {

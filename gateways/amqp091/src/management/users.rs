@@ -5,12 +5,12 @@ use std::ops::RangeInclusive;
 
 use phalanx_client::{Access, Admin, Error};
 use phalanx_levels::Feature;
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 
 use super::call::Call;
 use super::fields::Fields;
 use super::reply::{ApiError, Reply, Result};
-use super::{permissions, tags};
+use super::{limits, permissions, tags};
 use crate::topology::Topology;
 use crate::users::{PasswordHash, UserRecord, UserRecords};
 
@@ -24,12 +24,14 @@ pub(super) type UserList = BTreeMap<String, User>;
 pub(super) struct User {
     pub(super) name: String,
     pub(super) access: Access,
+    pub(super) limits: Map<String, Value>,
     record: UserRecord,
 }
 
 pub(super) struct Users {
     pub(super) admin: Admin,
     pub(super) records: UserRecords,
+    topology: Topology,
     /// `phalanx dev` checks no password, so it accepts short ones, and the hash of `guest`.
     is_dev: bool,
 }
@@ -82,7 +84,7 @@ pub(super) async fn answer(call: &Call<'_>, path: &[&str]) -> Result<Reply> {
 
 impl Users {
     pub(super) fn new(admin: Admin, topology: &Topology) -> Self {
-        Self { admin, records: topology.user_records(), is_dev: false }
+        Self { admin, records: topology.user_records(), topology: topology.clone(), is_dev: false }
     }
 
     pub(super) fn in_dev(self, is_dev: bool) -> Self {
@@ -93,16 +95,25 @@ impl Users {
         let entries = self.admin.access_list().await?;
         let mut records = self.records.users().await?;
         let mut users = UserList::new();
+        self.topology.sync().await?;
         for access in entries {
             let Some(name) = access.name.strip_prefix(PREFIX).map(str::to_owned) else { continue };
             let record = records.remove(&name).unwrap_or_default();
-            users.insert(name.clone(), User { name, access, record });
+            let limits = limits::of_user(&self.topology, &name);
+            users.insert(name.clone(), User { name, access, limits, record });
         }
         // Whoever adds a record lists the users first, so the records cannot pile up.
         if let Err(error) = self.records.delete_orphans(records.len(), &self.admin).await {
             tracing::debug!(%error, "the records of deleted users stay until the next listing");
         }
         Ok(users)
+    }
+
+    /// Takes a user's access entry out of `known`. In `phalanx dev`, `guest` can log in without an entry, so
+    /// scripts expect to find it.
+    pub(super) fn take_access(&self, known: &mut UserList, name: &str) -> Option<Access> {
+        let guest = || Access { name: format!("{PREFIX}{name}"), ..Access::default() };
+        known.remove(name).map(|user| user.access).or_else(|| (self.is_dev && name == "guest").then(guest))
     }
 
     /// Creates or changes a user. Without a `hash` or a password in `fields`, it keeps the one that it has.
@@ -150,6 +161,9 @@ impl Users {
 
     async fn delete(&self, user: &User) -> Result<()> {
         self.admin.delete_access(&user.access.name).await?;
+        for (_, limit) in limits::USER_LIMITS {
+            self.topology.remove_client_limit(limit, &user.name).await?;
+        }
         Ok(self.records.put_user(&user.name, &UserRecord::default()).await?)
     }
 
@@ -181,7 +195,7 @@ pub(super) fn describe(user: &User) -> Value {
         "password_hash": "",
         // No hash is shown. This is how one is read that comes without an algorithm.
         "hashing_algorithm": "rabbit_password_hashing_sha256",
-        "limits": {},
+        "limits": user.limits,
     })
 }
 

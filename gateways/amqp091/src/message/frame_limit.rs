@@ -26,7 +26,8 @@ pub(crate) fn fit_into_frame(properties: &mut Properties) {
         return;
     };
     let is_added = |(name, _): &&(String, FieldValue)| {
-        name == "x-delay" || (name.starts_with("x-") && OF_BROKER.contains(&name.as_str()))
+        matches!(name.as_str(), "x-delay" | "x-stream-offset")
+            || (name.starts_with("x-") && OF_BROKER.contains(&name.as_str()))
     };
     let added_bytes: usize = table.0.iter().filter(is_added).map(entry_bytes).sum();
     if bytes <= FRAMED_PROPERTIES_BYTES_MAX + added_bytes + reply_bytes {

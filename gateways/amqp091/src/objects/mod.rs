@@ -66,8 +66,13 @@ fn id_of(session: &Session, kind: &str, name: &str) -> ObjectId {
     ObjectId::new(AmqpGateway::NAME, kind, namespace_of(session.vhost()), name)
 }
 
+/// The name of an exchange for people, who could not click on an empty one.
+pub(crate) fn exchange_name(name: &str) -> &str {
+    if name.is_empty() { DEFAULT_EXCHANGE } else { name }
+}
+
 fn exchange_id(session: &Session, name: &str) -> ObjectId {
-    id_of(session, EXCHANGE, if name.is_empty() { DEFAULT_EXCHANGE } else { name })
+    id_of(session, EXCHANGE, exchange_name(name))
 }
 
 /// A queue may be one of another protocol, so its link is the native one.

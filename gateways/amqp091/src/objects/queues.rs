@@ -14,7 +14,10 @@ use super::{
 };
 use crate::codec::FieldTable;
 use crate::topology::records::KIND;
-use crate::topology::{DeclaredQueue, Destination, QueueDeclaration, Session, dead_letter_queues};
+use crate::topology::{
+    DELAY_QUEUE, DeclaredQueue, Destination, QueueDeclaration, Session, dead_letter_queues,
+    dead_letter_targets, is_transit_queue,
+};
 
 const QUEUE_TYPE: &str = "x-queue-type";
 
@@ -36,7 +39,12 @@ pub(crate) fn owner_of(stored: &Stored, annotations: &Annotations) -> Option<Own
     let Stored::Queue(name) = stored else { return None };
     // `~gateway.amqp.temp.` is of the gateway for AMQP 1.0, and as internal.
     if name.strip_prefix(KIND).is_some_and(|rest| rest.starts_with('.')) {
-        return Some(Owner::new("", name, Role::Internal));
+        let shown = match name.as_str() {
+            DELAY_QUEUE => "(RabbitMQ's delayed messages)",
+            _ if is_transit_queue(name) => "(on the way to a dead-letter exchange)",
+            _ => name,
+        };
+        return Some(Owner::new("", shown, Role::Internal));
     }
     let is_transient = why_transient(name, &DeclaredQueue::in_annotations(annotations)?).is_some();
     Some(Owner::new(QUEUE, name, if is_transient { Role::Transient } else { Role::Whole }))
@@ -77,6 +85,11 @@ pub(super) async fn describe(session: &Session, id: &ObjectId) -> Result<Detail>
         .with_fact("native_overrides", Value::text_or_empty(&arguments_text(&overrides)));
     detail.facts.retain(|fact| fact.value != Value::Empty);
     detail.edges.extend(dead_letter_edge(session, &id.name, &declared));
+    if let Some(exchange) = declared.dead_letter_exchange() {
+        let targets = dead_letter_targets(session, exchange, declared.dead_letter_key()).into_iter();
+        let edge = |target| Edge::new(exchange_id(session, exchange), Stored::Queue(target), "dead letters");
+        detail.edges.extend(targets.filter(|target| *target != id.name).map(edge));
+    }
     let here = Destination::Queue(id.name.clone());
     let mut table = Table::new("Bindings");
     for binding in session.bindings().list().await?.iter().filter(|binding| binding.destination == here) {

@@ -12,7 +12,9 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use phalanx_client::limits::REPLY_QUEUE_EXPIRES;
 use phalanx_client::{Client, Consumer, EncodedMessage, Error, Message, QueueSettings};
-use phalanx_gateway::publish::{Entry, Outcome, Publication, Publisher, Sender, UnroutedBooks};
+use phalanx_gateway::publish::{
+    DELETED_QUEUES, Entry, Outcome, Publication, Publisher, Sender, UnroutedBooks, UnroutedOrigin,
+};
 use phalanx_gateway::{Features, RESERVED_PREFIX};
 use tokio::sync::{OnceCell, mpsc};
 use tokio_util::sync::CancellationToken;
@@ -186,7 +188,7 @@ async fn forward(
             if let Some(address) = ReplyAddress::parse(&reply.routing_key)
                 && inboxes.deliver(address, reply) != Outcome::Stored
             {
-                unrouted.count_one();
+                unrouted.count_one(UnroutedOrigin::new(DELETED_QUEUES, REPLY_TO, ""));
             }
         }
         tokio::time::sleep(REOPEN_PAUSE).await;

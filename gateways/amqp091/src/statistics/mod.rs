@@ -1,4 +1,4 @@
-//! Counts what clients do, for RabbitMQ's management API and metrics (docs/adr/0103).
+//! Counts what clients do, for RabbitMQ's management API and metrics (docs/adr/0105).
 
 mod tally;
 

@@ -50,7 +50,10 @@ use tokio_util::task::TaskTracker;
 use crate::error::{ReplyCode, ReplyError};
 use crate::statistics::{Subject, Tally};
 use crate::users::UserRecords;
-pub(crate) use dead_letters::{LEAVING_WAIT, RefusedMessages, dead_letter_queues, wait_for_dead_letters};
+pub(crate) use dead_letters::{
+    LEAVING_WAIT, RefusedMessages, dead_letter_queues, dead_letter_targets, is_transit_queue,
+    wait_for_dead_letters,
+};
 pub(crate) use delays::{DELAY_QUEUE, Delay};
 pub(crate) use errors::without_line_ends;
 use errors::{Result, precondition_failed};
@@ -247,6 +250,7 @@ impl Topology {
         Ok(async move {
             // The record goes last, so that a deletion that was interrupted can be repeated.
             session.host.delete_contents().await?;
+            self.remove_client_limit(records::ClientLimit::HostConnections, name).await?;
             self.0.root.records.delete(&records::host_key(name), None).await.map(drop)
         })
     }

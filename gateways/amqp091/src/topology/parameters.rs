@@ -1,4 +1,5 @@
-//! Global parameters, and the deletion protection of virtual hosts. Both are records in the namespace of `/`.
+//! Global parameters, the deletion protection of virtual hosts, and the limits on clients. All are records in
+//! the namespace of `/`.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +9,7 @@ use phalanx_levels::Feature;
 use serde_json::Value;
 
 use super::errors::{Result, access_refused, check_name, precondition_failed};
-use super::records::{Entry, parameter_key, protection_key};
+use super::records::{ClientLimit, Entry, parameter_key, protection_key};
 use super::{Topology, host_name};
 
 /// The global parameter that names the cluster.
@@ -79,6 +80,51 @@ impl Topology {
             return self.put_at_level(&Entry::DeletionProtection { host: host.to_owned() }).await;
         }
         self.0.root.records.delete(&protection_key(host), None).await.map(drop)
+    }
+
+    /// Refreshes this gateway's copy of the parameters.
+    pub(crate) async fn sync(&self) -> Result<()> {
+        self.0.root.records.sync().await
+    }
+
+    /// Reads this gateway's copy. Opening a session refreshes it.
+    pub(crate) fn client_limit(&self, limit: ClientLimit, subject: &str) -> Option<u64> {
+        match self.0.root.records.read().entries.get(&limit.key(subject))?.entry {
+            Entry::ClientLimit { value, .. } => Some(value),
+            _ => None,
+        }
+    }
+
+    /// `None` removes the limit.
+    pub(crate) async fn set_client_limit(
+        &self,
+        caller: &Caller,
+        limit: ClientLimit,
+        subject: &str,
+        value: Option<u64>,
+    ) -> Result<()> {
+        let root = &self.0.root;
+        if !root.callers.allows(caller, AccessAction::Manage, Resource::Cluster, Some("amqp/limit.set")) {
+            return Err(access_refused("Not administrator user"));
+        }
+        let Some(value) = value else { return self.remove_client_limit(limit, subject).await };
+        if !root.features.has(Feature::RabbitLimits) {
+            let level = Feature::RabbitLimits.level();
+            return Err(precondition_failed(format!("this limit needs feature level {level}")));
+        }
+        root.records
+            .put(&Entry::ClientLimit { limit, subject: subject.to_owned(), value }, None)
+            .await
+            .map(drop)
+    }
+
+    /// Acts in the gateway's name, for a subject that is being deleted.
+    pub(crate) async fn remove_client_limit(&self, limit: ClientLimit, subject: &str) -> Result<()> {
+        self.sync().await?;
+        if self.client_limit(limit, subject).is_some() {
+            self.0.root.records.delete(&limit.key(subject), None).await?;
+        }
+        Ok(())
     }
 
     async fn put_at_level(&self, entry: &Entry) -> Result<()> {

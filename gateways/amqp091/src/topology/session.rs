@@ -28,7 +28,7 @@ pub(crate) struct Session(Arc<SessionState>);
 
 pub(crate) struct SessionState {
     pub(super) host: Arc<VirtualHost>,
-    pub(super) caller: Caller,
+    pub(crate) caller: Caller,
     pub(crate) settings: HostSettings,
     pub(super) owner: ExclusiveOwner,
     /// The caller has logged in with a password from RabbitMQ.

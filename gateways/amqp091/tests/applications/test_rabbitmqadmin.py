@@ -25,6 +25,8 @@ SET_UP = """
     policies patch --name short --definition '{{"message-ttl": 3600000}}'
     operator_policies declare --name cap --pattern ^q --apply-to queues --definition '{{"max-length": 99}}'
     global_parameters set --name region --value '{{"name": "north"}}'
+    vhost_limits declare --name max-queues --value 100
+    user_limits declare --username clerk --name max-connections --value 100
     declare queue --name older --type classic
     declare exchange --name older --type fanout
     publish message --exchange events --routing-key order.new --payload anvil
@@ -33,6 +35,8 @@ SET_UP = """
 """
 #: They run while a client consumes, and print the same on both brokers.
 LISTS = """
+    vhost_limits list
+    user_limits list
     exchanges list
     bindings list
     policies list
@@ -72,6 +76,7 @@ REPORTS = """
     queues show --name quorum
     streams show --name log
     global_parameters list
+    parameters list_all
     feature_flags list
     plugins list_all
     plugins list_on_node --node {node}
@@ -79,17 +84,12 @@ REPORTS = """
     definitions export --stdout --transformations exclude_users,drop_empty_policies
     definitions export_from_vhost --stdout
 """
-#: The manual says that Phalanx refuses these,
+#: The manual says that Phalanx refuses this,
 REFUSED = """
-    vhost_limits declare --name max-queues --value 100
-    user_limits declare --username clerk --name max-connections --value 100
     auth_attempts stats --node {node}
 """
-#: and that these lists are empty.
+#: and that this list is empty.
 EMPTY = """
-    vhost_limits list
-    user_limits list
-    parameters list_all
     deprecated_features list
 """
 TEAR_DOWN = """

@@ -87,8 +87,13 @@ pub trait Broker: Send + Sync {
     /// Tells the health checks that this node serves AMQP 1.0.
     fn note_listener(&self);
 
-    /// Shows a connection in the management API.
-    fn list(&self, client: &OpenClient, scope: &Scope, idle_timeout_ms: u32) -> Arc<dyn Listing>;
+    /// Shows a connection in the management API, unless its virtual host or its user has too many.
+    fn list<'a>(
+        &'a self,
+        client: &OpenClient,
+        scope: &Scope,
+        idle_timeout_ms: u32,
+    ) -> Response<'a, Arc<dyn Listing>>;
 
     fn open<'a>(&'a self, login: Login, namespace: &'a str) -> Response<'a, Arc<dyn Session>>;
 }

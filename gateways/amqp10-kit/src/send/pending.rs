@@ -7,7 +7,9 @@ use bytes::Bytes;
 use phalanx_amqp10_wire::DeliveryState;
 use phalanx_client::{EncodedMessage, Message};
 use phalanx_gateway::Reservation;
-use phalanx_gateway::publish::{Entry, Outcome, OutcomeListener, Publication, QueuePin, UnroutedBooks};
+use phalanx_gateway::publish::{
+    Entry, Outcome, OutcomeListener, Publication, QueuePin, UnroutedBooks, UnroutedOrigin,
+};
 
 use super::pipeline::Pipeline;
 use super::{Recovery, provisional};
@@ -122,12 +124,17 @@ impl PendingTransfer {
 
     /// Returns the publication that settles a transfer which may have no route. The sender of a pre-settled
     /// transfer does not learn that it was released, so such a transfer is counted in `unrouted`.
-    pub fn into_routed_publication(mut self, unrouted: &Arc<UnroutedBooks>) -> Arc<Publication> {
+    pub fn into_routed_publication(
+        mut self,
+        unrouted: &Arc<UnroutedBooks>,
+        origin: impl FnOnce() -> UnroutedOrigin,
+    ) -> Arc<Publication> {
         if !self.transfer.settled || !matches!(self.if_unroutable, IfUnroutable::Release) {
             return self.into_publication();
         }
         self.transfer.payload = Bytes::new();
-        Publication::atomic(unrouted.before(self))
+        let origin = origin();
+        Publication::atomic(unrouted.before(self, move |_| origin.clone()))
     }
 
     /// Gives a transfer that is in no lane its outcome. In a transaction, the outcome holds if that commits.

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use phalanx_client::{AccessAction, Client, Error, Transaction};
+use phalanx_gateway::publish::{DELETED_QUEUES, UnroutedOrigin};
 
 use super::{SettleStep, Step, TransactionSettings, duplicates};
 use crate::send::provisional;
@@ -95,9 +96,10 @@ fn with_steps(mut transaction: Transaction, steps: &[Step], deleted: &BTreeSet<S
     transaction
 }
 
-fn left_out_sends(steps: &[Step], deleted: &BTreeSet<String>) -> usize {
+fn left_out_sends(steps: &[Step], deleted: &BTreeSet<String>) -> Vec<UnroutedOrigin> {
     let sends = steps.iter().filter(|step| matches!(step, Step::Send { ends_with_queue: true, .. }));
-    sends.filter(|step| deleted.contains(step.queue())).count()
+    let left_out = sends.filter(|step| deleted.contains(step.queue()));
+    left_out.map(|step| UnroutedOrigin::new(DELETED_QUEUES, step.queue(), "")).collect()
 }
 
 /// Leaving such a step out is the same as committing just before its queue was deleted.

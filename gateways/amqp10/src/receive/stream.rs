@@ -24,6 +24,12 @@ use crate::{Condition, Error, Scope};
 const OFFSET_FILTER: &str = "rabbitmq:stream-offset-spec";
 const VALUE_FILTER: &str = "rabbitmq:stream-filter";
 const UNFILTERED_FILTER: &str = "rabbitmq:stream-match-unfiltered";
+/// The names and codes of the filter expressions that RabbitMQ applies.
+const EXPRESSIONS: [(&str, u64); 3] = [
+    ("amqp:sql-filter", 0x120),
+    ("amqp:properties-filter", 0x173),
+    ("amqp:application-properties-filter", 0x174),
+];
 /// Pause while the connection has too many unsettled deliveries.
 const FULL_PAUSE: Duration = Duration::from_millis(100);
 
@@ -70,6 +76,15 @@ fn read_filters(asked: Map) -> Result<(StreamRequest, Map), Error> {
             return Err(Error::new(Condition::NotImplemented, "A stream takes no JMS selector."));
         }
         let Value::Described(described) = &filter else { continue };
+        // RabbitMQ's client for Go would not notice it either.
+        let descriptor = &described.descriptor;
+        if EXPRESSIONS
+            .iter()
+            .any(|(name, code)| descriptor.as_str() == Some(name) || descriptor.as_u64() == Some(*code))
+        {
+            let reason = format!("A stream takes no filter expression: use '{VALUE_FILTER}'.");
+            return Err(Error::new(Condition::NotImplemented, reason));
+        }
         let value = &described.value;
         let invalid = |name: &str| Error::argument(format!("The filter '{name}' has an invalid value."));
         match described.descriptor.as_str() {
@@ -81,7 +96,8 @@ fn read_filters(asked: Map) -> Result<(StreamRequest, Map), Error> {
                     one => std::slice::from_ref(one),
                 };
                 let texts: Option<_> = values.iter().map(|one| one.as_str().map(str::to_owned)).collect();
-                request.values = Some(texts.ok_or_else(|| invalid(VALUE_FILTER))?);
+                request.values =
+                    Some(texts.filter(|_| !values.is_empty()).ok_or_else(|| invalid(VALUE_FILTER))?);
             }
             Some(UNFILTERED_FILTER) => request.matches_unfiltered = *value == Value::Bool(true),
             _ => continue,
@@ -105,6 +121,7 @@ fn start_of(value: &Value) -> Option<Start> {
 impl StreamLink<'_> {
     async fn run(&mut self, flow: &Notify) -> Result<(), Error> {
         let link = self.link;
+        let mut was_draining = false;
         loop {
             while link.credit() > 0 {
                 link.writable().await;
@@ -112,8 +129,15 @@ impl StreamLink<'_> {
                 self.send(&fetched).await?;
                 tokio::task::consume_budget().await;
             }
-            if link.is_draining() && (link.credit() == 0 || self.reader.is_at_end()) {
+            let is_draining = link.is_draining();
+            if is_draining && link.credit() > 0 && !was_draining {
+                // The end of a drain says that nothing more is there, so it must know the present end.
+                self.reader.look_again();
+            }
+            was_draining = is_draining;
+            if is_draining && (link.credit() == 0 || self.reader.is_at_end()) {
                 link.finish_drain();
+                was_draining = false;
             }
             let news = poll_fn(|context| match self.reader.poll_ready(context) {
                 Poll::Ready(Err(error)) => Poll::Ready(Err(error)),

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use phalanx_amqp10_wire::{Attach, AttachTarget, DeliveryState};
 use phalanx_client::{AccessAction, Message};
 use phalanx_gateway::RESERVED_PREFIX;
-use phalanx_gateway::publish::{QueuePin, Sender};
+use phalanx_gateway::publish::{DELETED_QUEUES, QueuePin, Sender, UnroutedOrigin};
 use phalanx_gateway_amqp10_kit::connection::{Incoming, Link, Path, Turn};
 use phalanx_gateway_amqp10_kit::names::is_guarded;
 use phalanx_gateway_amqp10_kit::send::{IfUnroutable, PendingTransfer, Transfers, encoded_bytes};
@@ -141,7 +141,7 @@ fn refuse(scope: &Scope, target: Option<&Target>, pending: PendingTransfer, erro
     {
         let enlisted = transactions::enlist(scope, txn_id, Vec::new());
         if enlisted.is_ok() {
-            scope.unrouted().count_one();
+            scope.unrouted().count_one(UnroutedOrigin::new(DELETED_QUEUES, "", &scope.caller.description()));
         }
         return pending.answer(enlisted.map(|()| DeliveryState::Accepted));
     }

@@ -58,12 +58,16 @@ struct Shared {
     client: AtomicWaker,
     /// The client has asked for messages.
     asked: Notify,
+    /// The client has called [`LogReader::look_again`].
+    doubted: Notify,
 }
 
 #[derive(Default)]
 struct State {
     messages: VecDeque<FetchedMessage>,
     is_at_end: bool,
+    /// The end that the reader knows is too old for its client.
+    is_end_stale: bool,
     failure: Option<Error>,
 }
 
@@ -142,6 +146,14 @@ impl LogReader {
         self.shared.state.lock().is_at_end
     }
 
+    /// Makes [`Self::is_at_end`] false until the client has taken all that the log has now.
+    pub fn look_again(&self) {
+        let mut state = self.shared.state.lock();
+        state.is_at_end = false;
+        state.is_end_stale = true;
+        self.shared.doubted.notify_one();
+    }
+
     /// Takes the next message. Call it whenever the client has room, even if there is none: a reader that has
     /// given up its memory waits for that.
     #[must_use]
@@ -160,10 +172,14 @@ impl Follower {
         loop {
             let is_expected = self.wait_for_messages().await;
             let offset_before = self.offset;
+            let was_stale = std::mem::take(&mut self.shared.state.lock().is_end_stale);
             match self.pass_page().await {
                 Ok(()) if is_expected && self.offset == offset_before => sleep(RETRY_PAUSE).await,
                 Ok(()) => {}
-                Err(error) if is_transient(&error) => sleep(RETRY_PAUSE).await,
+                Err(error) if is_transient(&error) => {
+                    self.shared.state.lock().is_end_stale |= was_stale;
+                    sleep(RETRY_PAUSE).await;
+                }
                 Err(error) => return self.change(|state| state.failure = Some(error)),
             }
         }
@@ -174,9 +190,16 @@ impl Follower {
         if self.offset < self.bounds.end_offset {
             return true;
         }
-        self.change(|state| state.is_at_end = true);
+        self.change(|state| state.is_at_end = !state.is_end_stale);
+        if self.shared.state.lock().is_end_stale {
+            return false;
+        }
         let mut bounds = self.ends.follow(&self.name, self.bounds);
-        timeout(IDLE_CHECK_INTERVAL, bounds.wait_for(|now| now.end_offset > self.offset)).await.is_ok()
+        let grown = timeout(IDLE_CHECK_INTERVAL, bounds.wait_for(|now| now.end_offset > self.offset));
+        tokio::select! {
+            grown = grown => grown.is_ok(),
+            () = self.shared.doubted.notified() => false,
+        }
     }
 
     /// Fetches a page, and waits until the client has taken it.
@@ -192,7 +215,10 @@ impl Follower {
         }
         self.offset = next_offset;
         messages.retain(|one| self.selector.as_ref().is_none_or(|selects| selects(&one.message)));
-        self.change(|state| *state = State { messages: messages.into(), ..State::default() });
+        self.change(|state| {
+            state.messages = messages.into();
+            state.is_at_end = false;
+        });
         tokio::select! {
             unread = self.wait_until_taken(memory) => self.offset = unread.unwrap_or(self.offset),
             error = self.wait_for_deletion() => return Err(error),

@@ -22,6 +22,7 @@ mod sender;
 #[cfg(test)]
 mod tests;
 mod unrouted;
+mod unrouted_origins;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -36,6 +37,7 @@ pub use publication::{Adapter, Entry, Outcome, OutcomeListener, Publication};
 pub use requests::SendRequest;
 pub use sender::{Diversion, OverflowPolicy, Sender};
 pub use unrouted::{UNROUTED_TOPIC, UnroutedBooks};
+pub use unrouted_origins::{DELETED_QUEUES, UnroutedOrigin};
 
 /// Number of lock stripes in the table of lanes.
 const STRIPES: usize = 32;

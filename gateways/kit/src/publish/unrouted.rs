@@ -1,7 +1,7 @@
 //! Accounting for messages that are confirmed although they were routed to no queue.
 //!
 //! For each such message, an empty placeholder is sent to an internal topic without subscriptions, which
-//! counts it as [`EndReason::NoRoute`](phalanx_client::EndReason::NoRoute) and stores nothing. The
+//! counts it as [`EndReason::NoRoute`](phalanx_client::EndReason::NoRoute) and keeps only its origin. The
 //! confirmation waits for that send, so a gateway that crashes has confirmed nothing that is missing from the
 //! books. Only while the topic is unavailable are confirmations sent first and counted later.
 
@@ -10,13 +10,14 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use phalanx_client::limits::BATCH_MESSAGES_MAX;
-use phalanx_client::{Client, EncodedMessage, Error, Message, SendAttempts, TopicSettings};
+use phalanx_client::{Client, EncodedMessage, Error, SendAttempts, TopicSettings};
 use phalanx_levels::Feature;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-use super::{BACKOFF, Outcome, OutcomeListener};
+use super::unrouted_origins::Origins;
+use super::{BACKOFF, Outcome, OutcomeListener, UnroutedOrigin};
 use crate::{Features, LogLimit, is_transient};
 
 /// The topic whose books count the unroutable messages of a namespace.
@@ -37,7 +38,7 @@ pub struct UnroutedBooks {
 
 #[derive(Default)]
 struct Unbooked {
-    count: usize,
+    origins: Origins,
     /// Outcomes that wait for the write. The memory reservations of their listeners bound this list.
     held: Vec<HeldOutcomes>,
     /// Whether the preceding write has timed out. No outcomes are held back until it completes.
@@ -50,9 +51,10 @@ struct HeldOutcomes(Option<Box<dyn OutcomeListener>>, Vec<Outcome>);
 /// A listener that reports how many outcomes it received.
 struct CountWaiter(oneshot::Sender<usize>);
 
-struct BookingListener<L> {
+struct BookingListener<L, O> {
     books: Arc<UnroutedBooks>,
     inner: Box<L>,
+    origin_of: O,
 }
 
 impl UnroutedBooks {
@@ -64,33 +66,34 @@ impl UnroutedBooks {
     }
 
     /// Passes outcomes on to `listener` once those that are [`Outcome::Unroutable`] are counted. Without
-    /// such outcomes, it makes no call and does not wait.
-    pub fn before<L: OutcomeListener + 'static>(
+    /// such outcomes, it makes no call and does not wait. `origin_of` gets the position of each.
+    pub fn before<L: OutcomeListener + 'static, O: Fn(usize) -> UnroutedOrigin + Send + Sync + 'static>(
         self: &Arc<Self>,
         listener: L,
-    ) -> impl OutcomeListener + use<L> {
-        BookingListener { books: Arc::clone(self), inner: Box::new(listener) }
+        origin_of: O,
+    ) -> impl OutcomeListener + use<L, O> {
+        BookingListener { books: Arc::clone(self), inner: Box::new(listener), origin_of }
     }
 
     /// Counts a message for which no confirmation waits.
-    pub fn count_one(self: &Arc<Self>) {
-        self.add(1, None);
+    pub fn count_one(self: &Arc<Self>, origin: UnroutedOrigin) {
+        self.add(vec![origin], None);
     }
 
     /// Counts messages, and returns when they may be confirmed.
-    pub async fn count(self: &Arc<Self>, count: usize) {
-        if count > 0 {
+    pub async fn count(self: &Arc<Self>, origins: Vec<UnroutedOrigin>) {
+        if !origins.is_empty() {
             let (sender, counted) = oneshot::channel();
-            self.add(count, Some(HeldOutcomes(Some(Box::new(CountWaiter(sender))), Vec::new())));
+            self.add(origins, Some(HeldOutcomes(Some(Box::new(CountWaiter(sender))), Vec::new())));
             let _ = counted.await;
         }
     }
 
-    fn add(self: &Arc<Self>, count: usize, held: Option<HeldOutcomes>) {
+    fn add(self: &Arc<Self>, origins: Vec<UnroutedOrigin>, held: Option<HeldOutcomes>) {
         let mut waiting = self.waiting.lock();
         let is_idle = waiting.is_none();
         let unbooked = waiting.get_or_insert_default();
-        unbooked.count += count;
+        origins.into_iter().for_each(|origin| unbooked.origins.add(origin));
         if !unbooked.is_overdue {
             unbooked.held.extend(held);
         }
@@ -102,8 +105,9 @@ impl UnroutedBooks {
 
     async fn drain(self: Arc<Self>) {
         static LOG_LIMIT: LogLimit = LogLimit::new();
-        while let Some(Unbooked { count, held, .. }) = self.next_batch() {
-            let booking = Box::pin(self.book_and_release(count, held));
+        while let Some(Unbooked { origins, held, .. }) = self.next_batch() {
+            let count = origins.count();
+            let booking = Box::pin(self.book_and_release(origins, held));
             if let Some(Err(error)) = self.closed.run_until_cancelled(booking).await
                 && LOG_LIMIT.admit().is_some()
             {
@@ -113,8 +117,8 @@ impl UnroutedBooks {
         }
     }
 
-    async fn book_and_release(&self, count: usize, held: Vec<HeldOutcomes>) -> Result<(), Error> {
-        let mut booking = Box::pin(self.book(count));
+    async fn book_and_release(&self, origins: Origins, held: Vec<HeldOutcomes>) -> Result<(), Error> {
+        let mut booking = Box::pin(self.book(origins));
         let in_time = timeout(BOOKING_WAIT_MAX, &mut booking).await;
         drop(held);
         if let Ok(outcome) = in_time {
@@ -135,19 +139,19 @@ impl UnroutedBooks {
     /// Takes the pending counts. After it returns `None`, the next message starts a new task.
     fn next_batch(&self) -> Option<Unbooked> {
         let mut waiting = self.waiting.lock();
-        let batch = waiting.take().filter(|batch| batch.count > 0)?;
+        let batch = waiting.take().filter(|batch| batch.origins.count() > 0)?;
         *waiting = Some(Unbooked::default());
         Some(batch)
     }
 
-    async fn book(&self, mut count: usize) -> Result<(), Error> {
+    async fn book(&self, origins: Origins) -> Result<(), Error> {
         if !self.features.has(Feature::Books) {
             return Ok(());
         }
-        while count > 0 {
-            let stand_ins = vec![EncodedMessage::from(&Message::new("")); count.min(BATCH_MESSAGES_MAX)];
-            self.send(&stand_ins).await?;
-            count -= stand_ins.len();
+        let mut stand_ins = origins.into_stand_ins().peekable();
+        while stand_ins.peek().is_some() {
+            let batch: Vec<_> = stand_ins.by_ref().take(BATCH_MESSAGES_MAX).collect();
+            self.send(&batch).await?;
         }
         Ok(())
     }
@@ -192,13 +196,17 @@ impl Drop for HeldOutcomes {
     }
 }
 
-impl<L: OutcomeListener + 'static> OutcomeListener for BookingListener<L> {
+impl<L: OutcomeListener + 'static, O: Fn(usize) -> UnroutedOrigin + Send + Sync> OutcomeListener
+    for BookingListener<L, O>
+{
     fn finish(self: Box<Self>, outcomes: Vec<Outcome>) {
-        let Self { books, inner } = *self;
-        match outcomes.iter().filter(|outcome| matches!(outcome, Outcome::Unroutable)).count() {
-            0 => inner.finish(outcomes),
-            count => books.add(count, Some(HeldOutcomes(Some(inner), outcomes))),
+        let Self { books, inner, origin_of } = *self;
+        let unroutable = (0..outcomes.len()).filter(|position| outcomes[*position] == Outcome::Unroutable);
+        let origins: Vec<_> = unroutable.map(origin_of).collect();
+        if origins.is_empty() {
+            return inner.finish(outcomes);
         }
+        books.add(origins, Some(HeldOutcomes(Some(inner), outcomes)));
     }
 
     fn note_failure(&self, outcome: &Outcome) {
@@ -231,7 +239,8 @@ mod tests {
 
     fn publish(books: &Arc<UnroutedBooks>, count: usize, outcome: &Outcome) -> oneshot::Receiver<usize> {
         let (sender, confirmed) = oneshot::channel();
-        Publication::of_run(count, books.before(CountWaiter(sender))).record(outcome);
+        let origin_of = |position| UnroutedOrigin::new("shop", &format!("key.{position}"), "ann");
+        Publication::of_run(count, books.before(CountWaiter(sender), origin_of)).record(outcome);
         confirmed
     }
 
@@ -254,6 +263,10 @@ mod tests {
         tokio::time::sleep(RECOVERY).await;
         let counted = client.admin().books(UNROUTED_TOPIC).await.unwrap();
         assert_eq!((counted.accepted, counted.count(EndReason::NoRoute)), (2_007, 2_007));
+        let [source] = &counted.unrouted[..] else { panic!("{counted:?}") };
+        let keys: Vec<_> = source.examples.iter().map(|example| example.routing_key.as_str()).collect();
+        assert_eq!((source.name.as_str(), source.count), ("shop", 2_007));
+        assert_eq!(keys, ["key.6", "key.5", "key.4", "key.3"]);
     }
 
     #[tokio::test(start_paused = true)]
@@ -261,7 +274,7 @@ mod tests {
         let mut cluster = MemoryCluster::start().await;
         let client = cluster.client(1);
         let books = UnroutedBooks::new(client.clone(), Features::newest(), CancellationToken::new());
-        books.count(1).await;
+        books.count(vec![UnroutedOrigin::default()]).await;
         assert_eq!(client.admin().books(UNROUTED_TOPIC).await.unwrap().accepted, 1);
 
         cluster.lose_majority().await;

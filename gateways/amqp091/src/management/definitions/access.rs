@@ -53,20 +53,17 @@ impl AccessImport {
         };
         let mut lacks = Vec::from_iter(hash.as_ref().err().cloned());
         self.users.put(known, name, item, hash.unwrap_or_default()).await?;
-        if !item.object("limits")?.0.is_empty() {
-            lacks.push("the limits have no effect".to_owned());
-        }
         lacks.extend(tags::warning(&item.tags()?).map(str::to_owned));
         Ok(lacks)
     }
 
     pub(super) async fn permission(&mut self, host: &str, item: &Fields) -> Result<()> {
         let name = item.required("user")?;
-        let user = match self.known.as_mut().and_then(|known| known.remove(name)) {
-            Some(user) => Some(user),
-            None => self.known.insert(self.users.list().await?).remove(name),
+        let access = match self.known.as_mut().and_then(|known| known.remove(name)) {
+            Some(user) => Some(user.access),
+            None => self.users.take_access(self.known.insert(self.users.list().await?), name),
         };
-        let user = user.ok_or_else(|| ApiError::bad_request("there is no such user"))?;
-        permissions::replace(&self.users, user.access, host, Some(permissions::read(item)?)).await
+        let access = access.ok_or_else(|| ApiError::bad_request("there is no such user"))?;
+        permissions::replace(&self.users, access, host, Some(permissions::read(item)?)).await
     }
 }

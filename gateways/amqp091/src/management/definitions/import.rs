@@ -17,6 +17,7 @@ use serde::Serialize;
 use super::OPERATOR_POLICY;
 use super::access::AccessImport;
 use crate::management::fields::Fields;
+use crate::management::limits::{HOST_LIMITS, LimitOwner, Limits};
 use crate::management::reply::{ApiError, Result};
 use crate::management::users::Users;
 use crate::management::{bindings, exchanges, hosts, parameters, policies, queues};
@@ -164,6 +165,7 @@ type ItemOutcome = Result<Option<String>>;
 pub(super) struct Import<'a> {
     topology: &'a Topology,
     caller: &'a Caller,
+    limits: Limits<'a>,
     /// Takes the place of the virtual hosts that items name.
     host: Option<&'a str>,
     sessions: Mutex<HashMap<String, Session>>,
@@ -179,8 +181,9 @@ impl<'a> Import<'a> {
         users: Users,
         host: Option<&'a str>,
     ) -> Self {
+        let limits = Limits { topology, caller, admin: users.admin.clone() };
         let access = AccessImport::new(users).into();
-        Self { topology, caller, host, sessions: Mutex::default(), listed: Mutex::default(), access }
+        Self { topology, caller, limits, host, sessions: Mutex::default(), listed: Mutex::default(), access }
     }
 
     pub(super) async fn run(&self, mut document: Fields) -> Result<ImportReport> {
@@ -196,7 +199,13 @@ impl<'a> Import<'a> {
             items.iter().for_each(|item| access.note(section, item));
         }
         let mut report = ImportReport::default();
-        for (section, mut items) in SECTIONS.into_iter().zip(lists) {
+        let mut lists: Vec<_> = SECTIONS.into_iter().zip(lists).collect();
+        // A virtual host may have more queues than its limit allows by now, so the limits come last.
+        let is_limits = |item: &mut Fields| matches!(item.text("component"), Ok(Some(HOST_LIMITS)));
+        let parameters = lists.iter_mut().filter(|(section, _)| *section == "parameters");
+        let limits: Vec<_> = parameters.flat_map(|(_, items)| items.extract_if(.., is_limits)).collect();
+        lists.push(("parameters", limits));
+        for (section, mut items) in lists {
             items.retain(|item| self.is_wanted(section, item));
             self.access.lock().await.begin_section();
             let import = |item: Fields| async move { (label(&item), self.import(section, &item).await) };
@@ -254,13 +263,23 @@ impl<'a> Import<'a> {
                 let value = parameters::read_value(item)?;
                 self.topology.set_global_parameter(self.caller, name?, Some(value)).await?;
             }
-            "users" => return self.access.lock().await.user(name?, item).await.map(warning),
+            "users" => {
+                let name = name?;
+                let mut lacks = self.access.lock().await.user(name, item).await?;
+                lacks.extend(self.limits.set_all(LimitOwner::User(name), &item.object("limits")?).await?);
+                return Ok(warning(lacks));
+            }
             "permissions" => {
                 let session = self.session(item).await?;
                 self.access.lock().await.permission(session.vhost(), item).await?;
             }
             "parameters" if item.text("component")? == Some(OPERATOR_POLICY) => {
                 return self.import_policy(item, &item.object("value")?, true).await;
+            }
+            "parameters" if item.text("component")? == Some(HOST_LIMITS) => {
+                let session = self.session(item).await?;
+                let owner = LimitOwner::Host(session.vhost());
+                return self.limits.set_all(owner, &item.object("value")?).await.map(warning);
             }
             "policies" => return self.import_policy(item, item, false).await,
             "exchanges" => exchanges::declare(&self.session(item).await?, name?, item).await?,

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::call::Call;
 use super::reply::{ApiError, Reply, Result};
-use super::{bindings, exchanges, hosts, parameters, permissions, policies, queues, users};
+use super::{bindings, exchanges, hosts, limits, parameters, permissions, policies, queues, users};
 use crate::topology::{Destination, Session};
 pub use import::{ImportProblem, ImportReport, import_definitions, import_dev_definitions};
 
@@ -59,7 +59,7 @@ async fn export(call: &Call<'_>, host: Option<&&str>) -> Result<Value> {
     for session in &sessions {
         objects.add(session).await?;
     }
-    let parameters: Value = policies::list(&sessions, true).await?.into_iter().map(as_parameter).collect();
+    let parameters = list_parameters(call, host).await?;
     let version = call.gateway.settings().management_version();
     let policies = policies::list(&sessions, false).await?;
     let mut document = json!({
@@ -78,6 +78,19 @@ async fn export(call: &Call<'_>, host: Option<&&str>) -> Result<Value> {
         }
     }
     Ok(document)
+}
+
+/// RabbitMQ keeps operator policies and the limits of virtual hosts as parameters.
+pub(super) async fn list_parameters(call: &Call<'_>, host: Option<&&str>) -> Result<Vec<Value>> {
+    let sessions = call.sessions(host).await?;
+    let mut parameters: Vec<_> =
+        policies::list(&sessions, true).await?.into_iter().map(as_parameter).collect();
+    for (host, value) in limits::of_hosts(call, host).await? {
+        parameters.push(
+            json!({ "component": limits::HOST_LIMITS, "vhost": host, "name": "limits", "value": value }),
+        );
+    }
+    Ok(parameters)
 }
 
 fn as_parameter(mut policy: Value) -> Value {

@@ -40,10 +40,10 @@ pub(super) async fn answer(call: &Call<'_>, path: &[&str]) -> Result<Reply> {
         ("GET", Some(_)) => Reply::first(found),
         ("DELETE", Some(_)) if found.is_empty() => Err(ApiError::not_found()),
         ("PUT" | "DELETE", Some((host, user))) => {
-            let user = users.remove(user).filter(|_| !hosts.is_empty());
-            let user = user.ok_or_else(|| ApiError::bad_request("vhost_or_user_not_found"))?;
+            let access = call.users().take_access(&mut users, user).filter(|_| !hosts.is_empty());
+            let access = access.ok_or_else(|| ApiError::bad_request("vhost_or_user_not_found"))?;
             let written = (call.method == "PUT").then(|| read(&call.fields()?)).transpose()?;
-            replace(&call.users(), user.access, host, written).await?;
+            replace(&call.users(), access, host, written).await?;
             Ok(Reply::stored(found.is_empty()))
         }
         _ => Err(ApiError::unsupported()),

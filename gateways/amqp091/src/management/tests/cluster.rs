@@ -4,10 +4,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::Request;
+use phalanx_gateway::metrics::Metrics;
 use serde_json::json;
+use tokio_util::sync::CancellationToken;
 
 use super::{Fixture, api_over};
 use crate::management::{ManagementApi, health};
+use crate::{AmqpGateway, Settings};
 
 #[tokio::test(start_paused = true)]
 async fn health_checks_and_empty_lists_have_the_statuses_of_rabbitmq() {
@@ -26,6 +29,8 @@ async fn health_checks_and_empty_lists_have_the_statuses_of_rabbitmq() {
         "400 GET health/checks/certificate-expiration/1/x",
         "200 GET healthchecks/node/phalanx@node-1",
         "404 GET healthchecks/node/x",
+        "204 PUT feature-flags/quorum_queue/enable",
+        "404 PUT feature-flags/time_travel/enable",
         "200 GET parameters/shovel",
         "404 GET parameters/shovel/x",
         "200 GET parameters/federation-upstream",
@@ -61,13 +66,24 @@ async fn what_phalanx_does_not_have_is_refused_by_its_name() {
     for (path, word) in [
         ("parameters/shovel/%2F/s", "shovels"),
         ("topic-permissions/%2F/ann", "topic permissions"),
-        ("vhost-limits/%2F/max-queues", "limits"),
-        ("user-limits/ann/max-channels", "limits"),
+        ("vhost-limits/%2F/max-exchanges", "no limit 'max-exchanges'"),
         ("global-parameters/mqtt_port_to_vhost_mapping", "MQTT"),
     ] {
         let error = fixture.call(&format!(r#"400 PUT {path} {{"value":1}}"#)).await;
         assert!(error["reason"].as_str().unwrap().contains(word), "{error}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn guest_can_be_given_a_permission_only_in_dev() {
+    let mut fixture = Fixture::start().await;
+    let grant = r#"PUT permissions/%2F/guest {"configure":".*","write":".*","read":".*"}"#;
+    fixture.call(&format!("400 {grant}")).await;
+    let settings = Settings { is_dev: true, ..Settings::default() };
+    let callers = fixture.api.gateway.callers().clone();
+    fixture.api.gateway = AmqpGateway::new(settings, callers, &Metrics::default(), CancellationToken::new());
+    fixture.call(&format!("201 {grant}")).await;
+    assert_eq!(fixture.call("200 GET permissions/%2F/guest").await["write"], ".*");
 }
 
 #[tokio::test(start_paused = true)]

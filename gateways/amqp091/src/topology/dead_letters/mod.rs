@@ -28,7 +28,7 @@ pub(crate) use leaving::{LEAVING_WAIT, wait_for_dead_letters};
 pub(crate) use refused::RefusedMessages;
 pub(super) use renewals::Renewals;
 pub(super) use routes::DeadLetterRoutes;
-pub(crate) use targets::dead_letter_queues;
+pub(crate) use targets::{dead_letter_queues, dead_letter_targets};
 
 /// Transit queues of a virtual host: one queue takes dead letters from at most 10,000 others.
 const TRANSIT_QUEUES: u8 = 16;
@@ -40,6 +40,10 @@ pub(super) fn transit_index(queue: &str) -> u8 {
 
 pub(super) fn transit_queue(index: u8) -> String {
     format!("{KIND}.dead-letters.{index}")
+}
+
+pub(crate) fn is_transit_queue(name: &str) -> bool {
+    (0..TRANSIT_QUEUES).any(|index| transit_queue(index) == name)
 }
 
 /// Forwards from each transit queue that is in use and from the delay queue, until this future is dropped.

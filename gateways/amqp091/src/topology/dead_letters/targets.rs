@@ -41,6 +41,15 @@ pub(crate) async fn dead_letter_queues(session: &Session) -> Result<Vec<(String,
     Ok(checked.into_iter().flatten().collect())
 }
 
+/// The first few queues that dead letters with this exchange and key can reach, and that the caller may see.
+pub(crate) fn dead_letter_targets(session: &Session, exchange: &str, key: Option<&str>) -> Vec<String> {
+    let table = session.host.records.read();
+    let reachable: BTreeSet<String> =
+        reachable_queues(&table, exchange, key).into_iter().map(str::to_owned).collect();
+    drop(table);
+    reachable.into_iter().filter(|queue| session.may_see(queue)).take(SOURCES_MAX).collect()
+}
+
 /// Leaves out each queue that passes its own dead letters on to others, as those of a retry loop do.
 fn final_targets(table: &Table, queues: &[Queue]) -> BTreeMap<String, DeadLetterSources> {
     let mut by_route = BTreeMap::<_, Vec<&str>>::new();

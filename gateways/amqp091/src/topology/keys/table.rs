@@ -121,4 +121,9 @@ pub(super) const TABLE: &[Keys] = &[
         places: &[Consumer],
         effect: Refused("it is only for streams"),
     },
+    Keys {
+        names: &["x-priority"],
+        places: &[StreamConsumer],
+        effect: Refused("each consumer gets all messages"),
+    },
 ];

@@ -204,7 +204,9 @@ impl Queues<'_> {
             Box::new(move |message: &Message| {
                 let headers = AmqpMessage::from_message(message.clone(), "").properties.headers;
                 let value = headers.as_ref().and_then(|all| all.get("x-stream-filter-value")?.as_str());
-                value.map_or(matches_unfiltered, |value| values.contains(value))
+                // RabbitMQ does not tell an empty value from none.
+                let value = value.unwrap_or_default();
+                values.contains(value) || (value.is_empty() && matches_unfiltered)
             }) as Selector
         });
         match self.session.host.log_ends.read((name, uid), start, selector, memory).await {

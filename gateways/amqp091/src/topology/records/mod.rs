@@ -30,6 +30,16 @@ pub(super) enum Entry {
     DeadLetterRoute(DeadLetterRoute),
     GlobalParameter { name: String, value: Value },
     DeletionProtection { host: String },
+    ClientLimit { limit: ClientLimit, subject: String, value: u64 },
+}
+
+/// A limit on the clients of one virtual host or one user, in the whole cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum ClientLimit {
+    HostConnections,
+    UserConnections,
+    UserChannels,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -122,6 +132,17 @@ impl Entry {
             Self::DeadLetterRoute(route) => dead_letter_key(&route.queue),
             Self::GlobalParameter { name, .. } => parameter_key(name),
             Self::DeletionProtection { host } => protection_key(host),
+            Self::ClientLimit { limit, subject, .. } => limit.key(subject),
+        }
+    }
+}
+
+impl ClientLimit {
+    pub(super) fn key(self, subject: &str) -> String {
+        match self {
+            Self::HostConnections => format!("host-connections/{subject}"),
+            Self::UserConnections => format!("user-connections/{subject}"),
+            Self::UserChannels => format!("user-channels/{subject}"),
         }
     }
 }
@@ -186,6 +207,7 @@ mod tests {
             include_str!("../../../tests/golden/records-10-grants.txt"),
             include_str!("../../../tests/golden/records-11.txt"),
             include_str!("../../../tests/golden/records-11-exchanges.txt"),
+            include_str!("../../../tests/golden/records-11-limits.txt"),
         ];
         for line in files.into_iter().flat_map(str::lines) {
             let (key, value) = line.split_once(' ').unwrap();

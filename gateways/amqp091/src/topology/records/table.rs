@@ -95,7 +95,7 @@ impl Table {
             }
             Entry::Policy(policy) => self.policies.insert(policy),
             Entry::GlobalParameter { name, value } => drop(self.global_parameters.insert(name, value)),
-            Entry::DeletionProtection { .. } => {}
+            Entry::DeletionProtection { .. } | Entry::ClientLimit { .. } => {}
             Entry::DeadLetterRoute(route) => {
                 self.transit_indexes.insert(transit_index(&route.queue));
                 if route.declared_by.is_some() {
@@ -175,7 +175,7 @@ impl RecordTable for Table {
             Entry::DeadLetterRoute(route) => {
                 self.declared_routes.remove(&(route.exchange.clone(), route.queue.clone()));
             }
-            Entry::DeletionProtection { .. } => {}
+            Entry::DeletionProtection { .. } | Entry::ClientLimit { .. } => {}
         }
     }
 }

@@ -43,7 +43,8 @@ impl Inventory {
             | Entry::Exchange(_)
             | Entry::Policy(_)
             | Entry::GlobalParameter { .. }
-            | Entry::DeletionProtection { .. } => true,
+            | Entry::DeletionProtection { .. }
+            | Entry::ClientLimit { .. } => true,
         });
         Ok(Self { queues, streams, live, orphans })
     }

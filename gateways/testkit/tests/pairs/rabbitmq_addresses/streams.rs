@@ -52,12 +52,24 @@ async fn a_link_reads_by_its_credit_and_ends_with_its_stream() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_drain_brings_what_was_confirmed_after_the_reader_had_fetched() {
+    let mut test = with_stream().await;
+    let client = &mut test.client;
+    let link = client.attach(filtered("/queues/s", "rabbitmq:stream-offset-spec", "first")).await.unwrap();
+    assert_eq!(offsets(&client.drain(link, 1).await), [0]);
+    let sending = client.attach(sender("/queues/s")).await.unwrap();
+    assert_eq!(client.send(sending, &message("d")).await, DeliveryState::Accepted);
+    assert_eq!(offsets(&client.drain(link, 9).await), [1, 2, 3]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_filter_that_would_have_no_effect_is_refused() {
     let mut test = with_stream().await;
     for (attach, condition) in [
         (filtered("/queues/work", "rabbitmq:stream-offset-spec", "first"), "amqp:not-implemented"),
         (filtered("missing", "rabbitmq:stream-offset-spec", "first"), "amqp:not-implemented"),
         (filtered("/queues/s", "apache.org:selector-filter:string", "a = 1"), "amqp:not-implemented"),
+        (filtered("/queues/s", "amqp:sql-filter", "a = 1"), "amqp:not-implemented"),
         (filtered("/queues/s", "rabbitmq:stream-offset-spec", "soon"), "amqp:invalid-field"),
     ] {
         assert_eq!(test.client.attach(attach).await.unwrap_err().condition, condition);
