@@ -4,6 +4,7 @@ A server prints each broadcast that it gets. The client broadcasts each line of 
 call with that line returns.
 """
 
+import os
 import sys
 
 import oslo_messaging
@@ -19,7 +20,8 @@ SETTINGS = {
 
 class Endpoint:
     def announce(self, _context, text):
-        print(text, flush=True)
+        # Handlers run in threads, and `print` writes its line end separately, so two lines could merge.
+        os.write(sys.stdout.fileno(), f"{text}\n".encode())
 
     def shout(self, _context, text):
         return text.upper()
