@@ -196,9 +196,10 @@ impl TopicLog {
                 Ok::<_, tonic::Status>(response)
             }
         });
-        let v1::FetchResponse { messages, next_offset, bounds } = response.await?;
+        let v1::FetchResponse { messages, next_offset, bounds, topic_uid } = response.await?;
         let messages = messages.into_iter().map(FetchedMessage::from_wire).collect::<Result<_, _>>()?;
-        Ok(FetchPage { messages, next_offset, bounds: LogBounds::from_wire(bounds.unwrap_or_default()) })
+        let bounds = LogBounds::from_wire(bounds.unwrap_or_default());
+        Ok(FetchPage { messages, next_offset, bounds, topic_uid: (topic_uid > 0).then_some(topic_uid) })
     }
 
     /// Waits until the end of the log differs from `offset`, and returns the log's bounds. It returns
@@ -237,7 +238,12 @@ impl TopicLog {
     ) -> Result<FetchPage, Error> {
         let bounds = self.wait(offset, wait).await?;
         if offset >= bounds.end_offset {
-            return Ok(FetchPage { messages: Vec::new(), next_offset: bounds.end_offset, bounds });
+            return Ok(FetchPage {
+                messages: Vec::new(),
+                next_offset: bounds.end_offset,
+                bounds,
+                topic_uid: None,
+            });
         }
         self.fetch(offset, bytes_max).await
     }

@@ -238,6 +238,9 @@ pub struct FetchPage {
     /// The bounds of the log. The end may be stale just after a leader change, but an end below the requested
     /// offset is linearizable.
     pub bounds: LogBounds,
+    /// The [uid](crate::Topic::uid) of the topic that was read, if the node has named it. It tells a reader
+    /// that a later topic has taken the name.
+    pub topic_uid: Option<u64>,
 }
 
 /// A fetched message with its position in the log.

@@ -96,10 +96,13 @@ async fn a_consumer_is_cancelled_with_its_stream_and_reads_nothing_of_the_next()
     assert_eq!(behind.deliveries(1).await, ["old"]);
     let deleted = writer.call(QueueDelete { queue: "s".into(), ..Default::default() }).await;
     assert_eq!(expect_method!(QueueDeleteOk, deleted).message_count, 2);
+    let deleted_at = tokio::time::Instant::now();
     fill(&mut writer, &["new"; 5]).await;
     for reader in [&mut waiting, &mut behind] {
         expect_method!(BasicCancel, reader.method().await);
     }
+    // The clock is paused, and a reader's periodic check would come after 10 s.
+    assert!(deleted_at.elapsed() < Duration::from_secs(5));
 }
 
 #[tokio::test(start_paused = true)]

@@ -10,6 +10,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use super::pages::RunningFetches;
 use crate::metrics::{GaugeGuard, IntGauge};
 
 /// The duration of one long poll, and how long a log stays watched while no reader needs it.
@@ -21,6 +22,7 @@ const FAILURE_PAUSE: Duration = Duration::from_millis(200);
 #[derive(Clone)]
 pub struct LogEnds {
     pub(super) own: Client,
+    pub(super) fetches: RunningFetches,
     followed: Arc<Mutex<HashMap<String, FollowedEnd>>>,
     count: Option<IntGauge>,
     shutdown: CancellationToken,
@@ -37,7 +39,7 @@ impl LogEnds {
     /// `own` acts in the gateway's name, and `count` shows how many logs are watched.
     #[must_use]
     pub fn new(own: Client, count: Option<IntGauge>, shutdown: CancellationToken) -> Self {
-        Self { own, followed: Arc::default(), count, shutdown }
+        Self { own, fetches: RunningFetches::default(), followed: Arc::default(), count, shutdown }
     }
 
     /// The bounds of a log, if it is being watched. They may be slightly stale.

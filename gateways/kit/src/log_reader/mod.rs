@@ -4,6 +4,7 @@
 //! topic with the same name.
 
 mod ends;
+mod pages;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -12,16 +13,15 @@ use std::time::Duration;
 
 use futures::task::AtomicWaker;
 use parking_lot::Mutex;
-use phalanx_client::{Error, FetchPage, FetchedMessage, LogBounds, Message, TopicLog};
+use phalanx_client::{Error, FetchPage, FetchedMessage, LogBounds, Message};
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::{MemoryPool, Reservation, is_transient};
 pub use ends::LogEnds;
+use pages::{PAGE_BYTES, ReadTopic};
 
-/// What a reader fetches at a time, unless a single message is larger, bytes.
-const PAGE_BYTES: usize = 256 << 10;
 /// What a message takes beyond its size, about, bytes.
 const MESSAGE_OVERHEAD_BYTES: usize = 512;
 /// How often a reader that waits checks that the topic is still the same.
@@ -73,9 +73,7 @@ struct State {
 
 struct Follower {
     ends: LogEnds,
-    log: TopicLog,
-    name: String,
-    uid: u64,
+    topic: ReadTopic,
     offset: u64,
     bounds: LogBounds,
     selector: Option<Selector>,
@@ -112,9 +110,7 @@ impl LogEnds {
         let shared = Arc::new(Shared::default());
         let follower = Follower {
             ends: self.clone(),
-            log,
-            name: name.to_owned(),
-            uid,
+            topic: ReadTopic { client: self.own.clone(), name: name.into(), uid },
             offset,
             bounds,
             selector,
@@ -173,7 +169,7 @@ impl Follower {
             let is_expected = self.wait_for_messages().await;
             let offset_before = self.offset;
             let was_stale = std::mem::take(&mut self.shared.state.lock().is_end_stale);
-            match self.pass_page().await {
+            match self.pass_page(was_stale).await {
                 Ok(()) if is_expected && self.offset == offset_before => sleep(RETRY_PAUSE).await,
                 Ok(()) => {}
                 Err(error) if is_transient(&error) => {
@@ -194,7 +190,7 @@ impl Follower {
         if self.shared.state.lock().is_end_stale {
             return false;
         }
-        let mut bounds = self.ends.follow(&self.name, self.bounds);
+        let mut bounds = self.ends.follow(&self.topic.name, self.bounds);
         let grown = timeout(IDLE_CHECK_INTERVAL, bounds.wait_for(|now| now.end_offset > self.offset));
         tokio::select! {
             grown = grown => grown.is_ok(),
@@ -203,13 +199,21 @@ impl Follower {
     }
 
     /// Fetches a page, and waits until the client has taken it.
-    async fn pass_page(&mut self) -> Result<(), Error> {
+    async fn pass_page(&mut self, needs_present_end: bool) -> Result<(), Error> {
+        let log = self.ends.own.log(&self.topic.name);
+        if needs_present_end {
+            // Unlike a fetch, this read is linearizable.
+            self.bounds = log.bounds().await?;
+        }
         let (FetchPage { mut messages, next_offset, bounds, .. }, memory) = self.fetch().await?;
         if bounds.first_offset > self.offset {
             // Retention has overtaken the client. The books only lack the figure if this fails.
-            let _ = self.log.report_unread(self.offset, bounds.first_offset).await;
+            let _ = log.report_unread(self.offset, bounds.first_offset).await;
         }
-        self.bounds = bounds;
+        // A shared fetch may have begun long ago, and a deposed leader may have answered it.
+        if bounds.end_offset >= self.bounds.end_offset {
+            self.bounds = bounds;
+        }
         if next_offset <= self.offset {
             return Ok(());
         }
@@ -228,27 +232,22 @@ impl Follower {
 
     async fn wait_for_deletion(&self) -> Error {
         loop {
-            sleep(IDLE_CHECK_INTERVAL).await;
-            match Box::pin(self.check_topic()).await {
-                Err(error) if error.is_queue_missing() => return error,
-                _ => {}
+            sleep(RETRY_PAUSE).await;
+            let mut bounds = self.ends.follow(&self.topic.name, self.bounds);
+            if let Err(error) = Box::pin(self.topic.check()).await
+                && error.is_queue_missing()
+            {
+                return error;
             }
+            // The channel closes when the log cannot be read.
+            let _ = timeout(IDLE_CHECK_INTERVAL, bounds.wait_for(|_| false)).await;
         }
-    }
-
-    async fn check_topic(&self) -> Result<(), Error> {
-        if self.ends.own.admin().topic_info(&self.name).await?.topic.uid != self.uid {
-            return Err(Error::QueueGone { message: format!("{} was deleted", self.name) });
-        }
-        Ok(())
     }
 
     async fn fetch(&self) -> Result<(FetchPage, Reservation), Error> {
         let mut memory = self.memory.reserve(PAGE_BYTES).await;
-        let page = self.log.fetch(self.offset, PAGE_BYTES as u32).await?;
+        let page = self.ends.fetches.join(&self.topic, self.offset).await?;
         memory.resize(page.messages.iter().map(|one| one.message.size() + MESSAGE_OVERHEAD_BYTES).sum());
-        // A fetch names no uid. If the topic still exists afterwards, the page is its own.
-        self.check_topic().await?;
         Ok((page, memory))
     }
 

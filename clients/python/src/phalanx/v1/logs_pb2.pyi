@@ -141,14 +141,16 @@ class FetchRequest(_message.Message):
     def __init__(self, namespace: _Optional[str] = ..., topic: _Optional[str] = ..., offset: _Optional[int] = ..., max_bytes: _Optional[int] = ..., isolation: _Optional[_Union[LogIsolation, str]] = ...) -> None: ...
 
 class FetchResponse(_message.Message):
-    __slots__ = ("messages", "next_offset", "bounds")
+    __slots__ = ("messages", "next_offset", "bounds", "topic_uid")
     MESSAGES_FIELD_NUMBER: _ClassVar[int]
     NEXT_OFFSET_FIELD_NUMBER: _ClassVar[int]
     BOUNDS_FIELD_NUMBER: _ClassVar[int]
+    TOPIC_UID_FIELD_NUMBER: _ClassVar[int]
     messages: _containers.RepeatedCompositeFieldContainer[FetchedMessage]
     next_offset: int
     bounds: LogBounds
-    def __init__(self, messages: _Optional[_Iterable[_Union[FetchedMessage, _Mapping]]] = ..., next_offset: _Optional[int] = ..., bounds: _Optional[_Union[LogBounds, _Mapping]] = ...) -> None: ...
+    topic_uid: int
+    def __init__(self, messages: _Optional[_Iterable[_Union[FetchedMessage, _Mapping]]] = ..., next_offset: _Optional[int] = ..., bounds: _Optional[_Union[LogBounds, _Mapping]] = ..., topic_uid: _Optional[int] = ...) -> None: ...
 
 class FetchedMessage(_message.Message):
     __slots__ = ("offset", "records", "sequence", "time_ms", "enqueued_ms", "message", "transaction")

@@ -77,7 +77,7 @@ pub(super) async fn fetch(
         bounds = now.ok_or_else(|| status::unavailable("a message's body could not be read back here"))?;
         messages.retain(|message| message.offset + u64::from(message.records) > bounds.first_offset);
     }
-    Ok(v1::FetchResponse { messages, next_offset, bounds: Some(bounds) })
+    Ok(v1::FetchResponse { messages, next_offset, bounds: Some(bounds), topic_uid: local.uid })
 }
 
 /// Returns the log's bounds linearizably, and the first message at a given time or with the highest time.
