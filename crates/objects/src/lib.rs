@@ -32,4 +32,4 @@ pub use kind::{Kind, Owner, Role, Section};
 pub use object::{Object, ObjectId, Problem, Severity, Stored};
 pub use prerequisite::Prerequisite;
 pub use query::{PAGE_OBJECTS_DEFAULT, PAGE_OBJECTS_MAX, Page, Query};
-pub use value::{Field, Value};
+pub use value::{Field, TREND_INTERVAL, Value};

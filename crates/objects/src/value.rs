@@ -1,8 +1,13 @@
 //! Typed values, which the console, the command line and metrics each render in their own way.
 
+use std::time::Duration;
+
 use serde::{Deserialize, Serialize};
 
 use crate::{ObjectId, Stored};
+
+/// The time between two samples of a [`Value::Trend`].
+pub const TREND_INTERVAL: Duration = Duration::from_secs(10);
 
 /// One cell.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -25,7 +30,7 @@ pub enum Value {
     Time(u64),
     /// Yes or no.
     Flag(bool),
-    /// Samples at even intervals, the oldest first. `None`: not measured.
+    /// One sample for each [`TREND_INTERVAL`], the oldest first. `None`: not measured.
     Trend(Vec<Option<u64>>),
     /// Bytes supplied by a client, which may be text.
     Data(Vec<u8>),

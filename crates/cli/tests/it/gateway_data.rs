@@ -68,6 +68,20 @@ async fn lists_show_the_data_of_gateways_only_with_internal() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_information_on_a_queue_does_not_show_the_stored_name_of_its_target() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (mut cluster, shell) = start(dir.path(), 1).await;
+    shell.run_with_input("apply -f -", CLUSTER).ok();
+    shell.run(&format!("queue create mail --dead-letter {TRANSIT}")).ok();
+    for line in ["queue info mail", "queue dead-letters mail"] {
+        let text = shell.run(line).ok();
+        assert!(text.contains("(on the way to a dead-letter exchange)") && !text.contains(TRANSIT), "{text}");
+    }
+    assert_eq!(shell.json("queue info mail")["settings"]["dead_letter"], TRANSIT);
+    cluster.stop().await.expect("a clean end");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_export_without_the_gateway_of_an_object_needs_partial() {
     let dir = tempfile::tempdir().expect("a directory");
     let (mut cluster, shell) = start(dir.path(), 1).await;

@@ -6,6 +6,7 @@ use std::time::{Duration, SystemTime};
 
 use maud::{Html, html};
 use phalanx_client::{History, HistorySample};
+use phalanx_gateway::objects::TREND_INTERVAL;
 
 use super::text::{NO_VALUE, minute, rate, rfc3339, since, span, thousands};
 use super::widgets::{card, columns, table};
@@ -97,10 +98,12 @@ pub fn trend(title: &str, samples: &[Option<u64>]) -> Html {
     } else {
         format!("from {} to {}", thousands(first), thousands(last))
     };
+    let length = span(TREND_INTERVAL * (samples.len() - 1) as u32);
     let picture = html! {
         div.chart { svg role="img" aria-label={ (title) ": " (change) } {
             (grid(step, steps))
-            text.x x="100%" y="100%" dy="20" { "now" }
+            text.x.minute x="0" y="100%" dy="20" { (length) " ago" }
+            text.x.minute x="100%" y="100%" dy="20" { "now" }
             svg viewBox="0 0 1000 1000" preserveAspectRatio="none" aria-hidden="true" {
                 path d=(path_with_gaps(samples, step * f64::from(steps))) {}
             }

@@ -186,7 +186,7 @@ fn navigation(request: &PageRequest, data: &FrameData, section: &str) -> Html {
                     }
                 }
             }
-            button #show-keys.link type="button" hidden { "Keys" }
+            button #show-keys.link type="button" hidden { "Keyboard shortcuts" }
         }
     }
 }
@@ -200,7 +200,7 @@ fn key_help(data: &FrameData) -> Html {
     ];
     html! {
         dialog #keys.card aria-labelledby="keys-title" {
-            header { h2 #keys-title { "Keys" } form method="dialog" { button { "Close" } } }
+            header { h2 #keys-title { "Keyboard shortcuts" } form method="dialog" { button { "Close" } } }
             dl.facts {
                 @for (keys, meaning) in keys { dt { kbd { (keys) } } dd { (meaning) } }
                 @for (_, label, key) in data.sections() { dt { kbd { "g " (key) } } dd { (label) } }

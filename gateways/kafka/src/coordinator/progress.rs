@@ -4,13 +4,14 @@
 use std::collections::{HashMap, VecDeque};
 use std::time::Duration;
 
+use phalanx_gateway::objects::TREND_INTERVAL;
 use tokio::time::Instant;
 
 use super::lag::{ConsumedTopics, PartitionLag};
 use super::snapshot::GroupSnapshot;
 use crate::codec::Uuid;
 
-pub(super) const SAMPLE_INTERVAL: Duration = Duration::from_secs(10);
+pub(super) const SAMPLE_INTERVAL: Duration = TREND_INTERVAL;
 /// A group is behind if a record waits this long for its commit. Kafka Connect commits once a minute.
 pub(crate) const DELAY_MAX: Duration = Duration::from_secs(90);
 /// The number of samples that span [`DELAY_MAX`].

@@ -71,7 +71,7 @@ pub async fn run(client: &Client, name: &str, selection: &SelectionArgs, common:
         }
         // People often name the queue whose messages failed, and would conclude that none did.
         if let Some(target) = &queue.info.queue.settings.dead_letter {
-            let target = escape_line(target);
+            let target = escape_line(&super::shown_target(target));
             text.push_str(&format!(
                 "\nthis queue's own dead letters go to {target}, and are not counted here"
             ));

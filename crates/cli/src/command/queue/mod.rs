@@ -21,6 +21,7 @@ use std::io::{BufRead as _, IsTerminal as _};
 
 use phalanx_client::{Client, Error, Extended, PriorityInfo, PurgeOptions, Queue, QueueInfo, QueueSettings};
 use phalanx_gateway::objects::{Section, Stored};
+use phalanx_host::PROTOCOLS;
 use serde::Serialize;
 
 use crate::annotations::{self, DeclaredAnnotations};
@@ -256,7 +257,9 @@ fn info(info: &Extended<QueueInfo>, output: OutputFormat) -> Outcome {
             ("dead letters", thousands(info.dead_lettered_total)),
             ("producers", thousands(info.producers)),
         ];
-        let settings = settings::describe(&queue.settings());
+        let mut settings = queue.settings();
+        settings.base.dead_letter = settings.base.dead_letter.as_deref().map(shown_target);
+        let settings = settings::describe(&settings);
         rows.extend(settings.iter().map(|(label, value)| (label.as_str(), value.clone())));
         rows.extend(rules_row(info.declaration()));
         let mut text = pairs(&rows);
@@ -270,6 +273,11 @@ fn info(info: &Extended<QueueInfo>, output: OutputFormat) -> Outcome {
         }
         text
     })
+}
+
+/// What people call a dead-letter target, which may be a gateway's internal queue.
+fn shown_target(target: &str) -> String {
+    PROTOCOLS.shown_name(&Stored::Queue(target.to_owned()), &BTreeMap::new())
 }
 
 /// Lines of `queue info` that only some queues have.
