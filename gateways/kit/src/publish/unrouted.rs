@@ -16,7 +16,7 @@ use tokio::sync::oneshot;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-use super::unrouted_origins::Origins;
+use super::unrouted_origins::OriginTally;
 use super::{BACKOFF, Outcome, OutcomeListener, UnroutedOrigin};
 use crate::{Features, LogLimit, is_transient};
 
@@ -38,7 +38,7 @@ pub struct UnroutedBooks {
 
 #[derive(Default)]
 struct Unbooked {
-    origins: Origins,
+    origins: OriginTally,
     /// Outcomes that wait for the write. The memory reservations of their listeners bound this list.
     held: Vec<HeldOutcomes>,
     /// Whether the preceding write has timed out. No outcomes are held back until it completes.
@@ -117,7 +117,7 @@ impl UnroutedBooks {
         }
     }
 
-    async fn book_and_release(&self, origins: Origins, held: Vec<HeldOutcomes>) -> Result<(), Error> {
+    async fn book_and_release(&self, origins: OriginTally, held: Vec<HeldOutcomes>) -> Result<(), Error> {
         let mut booking = Box::pin(self.book(origins));
         let in_time = timeout(BOOKING_WAIT_MAX, &mut booking).await;
         drop(held);
@@ -144,7 +144,7 @@ impl UnroutedBooks {
         Some(batch)
     }
 
-    async fn book(&self, origins: Origins) -> Result<(), Error> {
+    async fn book(&self, origins: OriginTally) -> Result<(), Error> {
         if !self.features.has(Feature::Books) {
             return Ok(());
         }

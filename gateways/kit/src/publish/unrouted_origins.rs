@@ -25,10 +25,10 @@ pub struct UnroutedOrigin {
 }
 
 #[derive(Default)]
-pub(super) struct Origins(BTreeMap<String, Source>);
+pub(super) struct OriginTally(BTreeMap<String, SourceTally>);
 
 #[derive(Default)]
-struct Source {
+struct SourceTally {
     count: usize,
     /// The newest first, each once.
     last: VecDeque<UnroutedOrigin>,
@@ -51,7 +51,7 @@ impl UnroutedOrigin {
     }
 }
 
-impl Origins {
+impl OriginTally {
     pub(super) fn add(&mut self, mut origin: UnroutedOrigin) {
         if self.0.len() >= SOURCES_MAX && !self.0.contains_key(&origin.source) {
             origin = UnroutedOrigin::new("(other sources)", "", "");
@@ -69,11 +69,11 @@ impl Origins {
 
     /// One placeholder for each message. The oldest origin of a source stands in for those before it.
     pub(super) fn into_stand_ins(self) -> impl Iterator<Item = EncodedMessage> {
-        self.0.into_values().flat_map(Source::into_stand_ins)
+        self.0.into_values().flat_map(SourceTally::into_stand_ins)
     }
 }
 
-impl Source {
+impl SourceTally {
     fn into_stand_ins(self) -> impl Iterator<Item = EncodedMessage> {
         let last: Vec<_> = self.last.into_iter().rev().map(UnroutedOrigin::stand_in).collect();
         std::iter::repeat_n(last[0].clone(), self.count - last.len()).chain(last)

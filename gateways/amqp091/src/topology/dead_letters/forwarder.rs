@@ -210,6 +210,7 @@ impl Forwarder<'_> {
             .route(&rule.exchange, &letter.routing_key, &copy_keys, &letter.properties)
             .await?;
         route.mark_delayed(&mut letter.properties);
+        let routing_key = letter.routing_key.clone();
         let mut message =
             letter.into_dead_letter(stored, &self.host.features)?.header(TRAIL, death.trail.clone());
         if self.host.features.has(Feature::RabbitHeaders) {
@@ -250,6 +251,19 @@ impl Forwarder<'_> {
             return Ok(Routing::Later("the dead-letter exchange leads to no queue"));
         }
         let is_cycle = copies.is_empty() && route.queues.iter().any(|name| death.is_cycle(name));
+        if copies.is_empty() && !is_cycle {
+            static LOG_LIMIT: LogLimit = LogLimit::new();
+            if let Some(silent) = LOG_LIMIT.admit() {
+                tracing::warn!(
+                    vhost = self.host.name,
+                    queue = death.queue,
+                    exchange = rule.exchange,
+                    routing_key,
+                    silent,
+                    "a dead letter is dropped, because its exchange routes it to no queue"
+                );
+            }
+        }
         Ok(if is_cycle { Routing::Cycle } else { Routing::To(copies) })
     }
 

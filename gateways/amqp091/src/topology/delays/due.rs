@@ -8,8 +8,8 @@ use phalanx_client::headers::amqp091::DELAYED_ROUTE;
 use phalanx_client::headers::deduplication::KEEP_RECENT;
 use phalanx_client::headers::schedule::ENQUEUE_WHEN_DUE;
 use phalanx_client::{AccessAction, Message};
-use phalanx_gateway::Resource;
 use phalanx_gateway::relay::Outgoing;
+use phalanx_gateway::{LogLimit, Resource};
 
 use super::{DelayedRoute, name_hash};
 use crate::error::ReplyError;
@@ -60,6 +60,19 @@ pub(in crate::topology) async fn copies_of_due(
             if queue.deduplicates() { published.deduplication_id() } else { String::new() };
         let message = Message { priority, deduplication_id, ..message.clone() };
         copies.push(Outgoing { namespace: None, queue: name, message });
+    }
+    static LOG_LIMIT: LogLimit = LogLimit::new();
+    if copies.is_empty()
+        && refusal.is_none()
+        && let Some(silent) = LOG_LIMIT.admit()
+    {
+        tracing::warn!(
+            vhost = host.name,
+            exchange = published.exchange,
+            routing_key = published.routing_key,
+            silent,
+            "a delayed message is dropped, because its exchange routes it to no queue"
+        );
     }
     Ok((copies, refusal))
 }
