@@ -20,11 +20,6 @@ pub fn raise_limit() -> u64 {
     if let Err(error) = crate::system().raise_descriptor_limit() {
         tracing::warn!(%error, "the limit of open files was not raised");
     }
-    limit()
-}
-
-/// This process's limit of open files.
-pub fn limit() -> u64 {
     getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX)
 }
 

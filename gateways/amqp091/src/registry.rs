@@ -190,6 +190,13 @@ impl ConnectionEntry {
         if self.is_amqp10() { 0 } else { self.channel_entries.lock().len() }
     }
 
+    /// The number of channels that have published.
+    pub(crate) fn publisher_count(&self) -> usize {
+        let channels = self.channel_entries.lock();
+        let tallies = channels.values().filter_map(|channel| channel.info.tally.as_ref());
+        tallies.filter(|tally| tally.own(Event::Received) > 0).count()
+    }
+
     /// The connection's channels. An AMQP 1.0 connection has at most one, which lists all its receivers.
     pub(crate) fn channels(&self) -> Vec<ChannelInfo> {
         let describe = |entry: &ChannelEntry| ChannelInfo {

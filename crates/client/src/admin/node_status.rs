@@ -44,7 +44,7 @@ pub struct NodeResources {
     pub processors: Option<u32>,
     /// The number of the node's open file descriptors, if known.
     pub open_files: Option<u64>,
-    /// The limit of `open_files`, if known.
+    /// The value of `open_files` at which no descriptor is left for clients, if known.
     pub open_files_max: Option<u64>,
 }
 

@@ -165,6 +165,12 @@ impl DescriptorBudget {
         self.limit
     }
 
+    /// The descriptors that any listener for clients can still get. At 0, each has only its reserve left.
+    #[must_use]
+    pub fn free_for_clients(&self) -> u64 {
+        self.pools[Share::Clients as usize].available_permits() as u64
+    }
+
     /// The size and usage of all shares.
     pub fn shares(&self) -> impl Iterator<Item = &ShareUsage> {
         self.shares.iter().map(Arc::as_ref)

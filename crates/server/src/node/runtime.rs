@@ -94,7 +94,8 @@ impl NodeRuntime {
     ) -> Result<(Arc<NodeState>, Arc<LocalCalls>), StartError> {
         let started = platform.clock.monotonic();
         let log_writes = self.committer.write_times();
-        let resources = ResourceMonitor::new(started, log_writes, platform.resident_bytes);
+        let resources =
+            ResourceMonitor::new(started, log_writes, platform.resident_bytes, platform.descriptors.clone());
         let late_state = Arc::new(OnceLock::new());
         let late_routes = LateRoutes::default();
         let service = NodeService::new(

@@ -9,6 +9,7 @@ use phalanx_os::descriptors;
 use phalanx_proto::v1;
 
 use super::node_state::NodeState;
+use crate::net::descriptors::DescriptorBudget;
 use crate::platform::histogram::{Histogram, HistogramTotals};
 
 /// Interval between two samples of the histograms. Percentiles cover the last one to two intervals.
@@ -22,6 +23,7 @@ pub struct ResourceMonitor {
     log_writes: Arc<Histogram>,
     /// Reads the resident memory of the process, if the platform reports it.
     pub(crate) resident_bytes: fn() -> Option<u64>,
+    descriptors: Option<Arc<DescriptorBudget>>,
     /// The last two samples, the older one first.
     samples: Mutex<[LatencySample; 2]>,
 }
@@ -40,8 +42,9 @@ impl ResourceMonitor {
         started: Duration,
         log_writes: Arc<Histogram>,
         resident_bytes: fn() -> Option<u64>,
+        descriptors: Option<Arc<DescriptorBudget>>,
     ) -> Self {
-        Self { started, log_writes, resident_bytes, samples: Mutex::default() }
+        Self { started, log_writes, resident_bytes, descriptors, samples: Mutex::default() }
     }
 }
 
@@ -78,16 +81,18 @@ pub fn report(state: &NodeState) -> v1::NodeResources {
         disk_free_bytes_min: state.disk_monitor.free_bytes_min(),
         memory_bytes_max: state.config.limits.memory_budget_bytes(),
         // A simulated node has no memory figure, because it has no process of its own.
-        process: memory_bytes.and_then(|_| describe_process()),
+        process: memory_bytes.and_then(|_| describe_process(monitor.descriptors.as_deref()?)),
     }
 }
 
-fn describe_process() -> Option<v1::NodeProcess> {
+fn describe_process(budget: &DescriptorBudget) -> Option<v1::NodeProcess> {
+    let open_files = descriptors::open_count()?;
     Some(v1::NodeProcess {
         pid: std::process::id(),
         processors: std::thread::available_parallelism().ok()?.get() as u32,
-        open_files: descriptors::open_count()?,
-        open_files_max: descriptors::limit(),
+        open_files,
+        // Not the process's limit: the budget refuses clients long before it, so no alert would fire.
+        open_files_max: open_files + budget.free_for_clients(),
     })
 }
 

@@ -69,7 +69,7 @@ impl Channel {
         }
         // Only now, so that no second copy is held while routing waits.
         message.body = Bytes::copy_from_slice(publish.body);
-        self.count_published(1, targets.len());
+        self.count_published(1, publish.body.len(), targets.len());
         charge.add((targets.len() + message.headers.len()) * ENTRY_BYTES + publish.properties.len());
         let routed = RoutedMessage { message, targets, requester, is_mandatory: publish.mandatory, charge };
         match &mut self.transaction {
@@ -104,8 +104,9 @@ impl Channel {
         publication
     }
 
-    pub(super) fn count_published(&self, messages: usize, copies: usize) {
+    pub(super) fn count_published(&self, messages: usize, body_bytes: usize, copies: usize) {
         self.count(Event::Received, messages);
+        self.count(Event::BodyByteReceived, body_bytes);
         self.count(Event::ReceivedConfirm, if self.confirms.is_selected() { messages } else { 0 });
         self.count(Event::Routed, copies);
     }

@@ -38,6 +38,7 @@ struct Group<'a> {
     is_mandatory: bool,
     targets: Arc<[Target]>,
     messages: Vec<EncodedMessage>,
+    body_bytes: usize,
 }
 
 impl Run<'_> {
@@ -103,10 +104,17 @@ impl Channel {
             {
                 self.send_group(run);
                 let targets = self.route_in(run, key).await?;
-                run.group = targets.map(|targets| Group { key, is_mandatory, targets, messages: Vec::new() });
+                run.group = targets.map(|targets| Group {
+                    key,
+                    is_mandatory,
+                    targets,
+                    messages: Vec::new(),
+                    body_bytes: 0,
+                });
             }
             if let Some(group) = &mut run.group {
                 group.messages.push(plain.encode(Target::first_priority(&group.targets)));
+                group.body_bytes += publish.body.len();
                 return Ok(());
             }
         }
@@ -149,12 +157,14 @@ impl Channel {
     }
 
     fn send_group(&mut self, run: &mut Run<'_>) {
-        let Some(Group { key: (exchange, ..), is_mandatory, targets, messages }) = run.group.take() else {
+        let Some(Group { key: (exchange, ..), is_mandatory, targets, messages, body_bytes }) =
+            run.group.take()
+        else {
             return;
         };
         let copies = messages.len() * targets.len();
         self.connection.session.exchanges().count_traffic(exchange, messages.len(), copies);
-        self.count_published(messages.len(), copies);
+        self.count_published(messages.len(), body_bytes, copies);
         let bytes: usize = messages.iter().map(EncodedMessage::size).sum();
         let charge =
             run.charge.split_off(bytes + (messages.len() + copies) * ENTRY_BYTES + COMMAND_OVERHEAD_BYTES);

@@ -28,7 +28,7 @@ pub(super) enum LimitOwner<'a> {
 }
 
 /// Changes limits in a caller's name.
-pub(super) struct Limits<'a> {
+pub(super) struct LimitEditor<'a> {
     pub(super) topology: &'a Topology,
     pub(super) caller: &'a Caller,
     pub(super) admin: Admin,
@@ -42,7 +42,7 @@ pub(super) async fn answer_for_hosts(call: &Call<'_>, path: &[&str]) -> Result<R
         }
         ("PUT" | "DELETE", [host, name]) => {
             let session = call.session(host).await?;
-            Limits::of(call)?.set_for_host(session.vhost(), name, wanted_value(call)?).await?;
+            LimitEditor::of(call)?.set_for_host(session.vhost(), name, wanted_value(call)?).await?;
             Ok(Reply::NoContent)
         }
         _ => Err(ApiError::unsupported()),
@@ -61,7 +61,7 @@ pub(super) async fn answer_for_users(call: &Call<'_>, path: &[&str]) -> Result<R
             Ok(Reply::list(users.values().map(|user| json!({ "user": user.name, "value": user.limits }))))
         }
         ("PUT" | "DELETE", [user, name]) => {
-            Limits::of(call)?.set_for_user(user, name, wanted_value(call)?).await?;
+            LimitEditor::of(call)?.set_for_user(user, name, wanted_value(call)?).await?;
             Ok(Reply::NoContent)
         }
         _ => Err(ApiError::unsupported()),
@@ -104,7 +104,7 @@ fn read_value(fields: &Fields, member: &str) -> Result<Option<u64>> {
     Ok(u64::try_from(value).ok())
 }
 
-impl<'a> Limits<'a> {
+impl<'a> LimitEditor<'a> {
     fn of(call: &'a Call<'_>) -> Result<Self> {
         if !call.has_cluster_right(AccessAction::Manage) {
             return Err(ApiError::new(StatusCode::UNAUTHORIZED, "Not administrator user"));

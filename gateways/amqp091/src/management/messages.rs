@@ -59,6 +59,7 @@ pub(crate) async fn publish(
     // RabbitMQ publishes it as a mandatory message, on a channel with confirms.
     let tallies = session.tallies();
     tallies.add(Event::Received, 1);
+    tallies.add(Event::BodyByteReceived, message.body.len());
     tallies.add(Event::ReceivedConfirm, 1);
     tallies.add(Event::Routed, targets.len());
     let mut is_routed = false;

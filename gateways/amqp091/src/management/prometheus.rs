@@ -106,6 +106,15 @@ impl Page {
     fn value(&mut self, name: &str, value: u64) {
         self.family(name, [("", value)]);
     }
+
+    /// A histogram with a single bucket, which is enough for an average.
+    fn sizes(&mut self, name: &str, count: u64, sum: u64) {
+        let bucket = labels(&[("protocol", "amqp091"), ("le", "+Inf")]);
+        let _ = writeln!(self.0, "# TYPE rabbitmq_{name} histogram");
+        let _ = writeln!(self.0, "rabbitmq_{name}_bucket{bucket} {count}");
+        let _ = writeln!(self.0, "rabbitmq_{name}_count{PROTOCOL} {count}");
+        let _ = writeln!(self.0, "rabbitmq_{name}_sum{PROTOCOL} {sum}");
+    }
 }
 
 /// `path` is what follows `/metrics`.
@@ -258,7 +267,11 @@ fn add_gateway(page: &mut Page, call: &Call<'_>) {
     page.value("channels", metrics.channels.get().unsigned_abs());
     page.value("consumers", metrics.consumers.get().unsigned_abs());
     page.family("global_consumers", [(PROTOCOL, metrics.consumers.get().unsigned_abs())]);
+    let publishers = registry.connections().iter().map(|one| one.publisher_count() as u64).sum();
+    page.family("global_publishers", [(PROTOCOL, publishers)]);
     add_counters(page, call, &COUNTERS);
+    let tally = call.gateway.topology().cluster_tally();
+    page.sizes("message_size_bytes", tally.own(Event::Received), tally.own(Event::BodyByteReceived));
 }
 
 fn add_counters(page: &mut Page, call: &Call<'_>, counters: &[(&str, &[Event])]) {

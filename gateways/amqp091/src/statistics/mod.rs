@@ -39,9 +39,10 @@ pub(crate) enum Event {
     QueueDeclared,
     QueueCreated,
     QueueDeleted,
+    BodyByteReceived,
 }
 
-const EVENT_COUNT: usize = Event::QueueDeleted as usize + 1;
+const EVENT_COUNT: usize = Event::BodyByteReceived as usize + 1;
 
 /// What has a tally on every gateway.
 #[derive(Clone, Serialize, Deserialize)]

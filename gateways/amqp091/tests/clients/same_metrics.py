@@ -6,8 +6,8 @@ from contextlib import suppress
 from phalanx_harness import wait_until
 from pika.exceptions import UnroutableError
 
-#: Their values depend on the machine, on the number of nodes, or on how a message is stored.
-NOT_COMPARED = ("_bytes", "_bytes_total", "_seconds", "_info", "_opened_total", "_closed_total", "_fds")
+#: Their values depend on the machine, on the number of nodes, on how a message is stored, or on the buckets.
+NOT_COMPARED = ("_bytes", "_bytes_total", "_seconds", "_info", "_opened_total", "_closed_total", "_fds", "_bucket")
 
 
 def make_traffic(connection):

@@ -84,6 +84,20 @@ async fn idle_connections_at_every_port_stop_neither_storage_nor_peers_nor_probe
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_open_files_of_a_node_reach_its_reported_limit_when_it_refuses_clients() {
+    let (fixture, root) = Fixture::start(1, &format!("ulimit -n {LIMIT}")).await;
+    let free_files = async || {
+        let resources = root.admin().status().await.expect("it answers").resources.expect("it has them");
+        resources.open_files_max.expect("it is known") - resources.open_files.expect("it is known")
+    };
+    assert!(free_files().await > 0);
+    let _idle = idle_connections(fixture.ports.sqs, LIMIT);
+    let refused = "phalanx_descriptors_refused_total{share=\"clients\"}";
+    wait_until("clients are refused", || fixture.metric(refused) > Some(0)).await;
+    assert_eq!(free_files().await, 0);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_raises_its_limit_of_open_files_and_refuses_one_that_is_too_low() {
     let (fixture, _) = Fixture::start(1, "ulimit -Sn 200; ulimit -Hn 1000").await;
     assert_eq!(fixture.metric("phalanx_descriptors_limit"), Some(1000));

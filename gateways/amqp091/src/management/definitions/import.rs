@@ -17,7 +17,7 @@ use serde::Serialize;
 use super::OPERATOR_POLICY;
 use super::access::AccessImport;
 use crate::management::fields::Fields;
-use crate::management::limits::{HOST_LIMITS, LimitOwner, Limits};
+use crate::management::limits::{HOST_LIMITS, LimitEditor, LimitOwner};
 use crate::management::reply::{ApiError, Result};
 use crate::management::users::Users;
 use crate::management::{bindings, exchanges, hosts, parameters, policies, queues};
@@ -165,7 +165,7 @@ type ItemOutcome = Result<Option<String>>;
 pub(super) struct Import<'a> {
     topology: &'a Topology,
     caller: &'a Caller,
-    limits: Limits<'a>,
+    limits: LimitEditor<'a>,
     /// Takes the place of the virtual hosts that items name.
     host: Option<&'a str>,
     sessions: Mutex<HashMap<String, Session>>,
@@ -181,7 +181,7 @@ impl<'a> Import<'a> {
         users: Users,
         host: Option<&'a str>,
     ) -> Self {
-        let limits = Limits { topology, caller, admin: users.admin.clone() };
+        let limits = LimitEditor { topology, caller, admin: users.admin.clone() };
         let access = AccessImport::new(users).into();
         Self { topology, caller, limits, host, sessions: Mutex::default(), listed: Mutex::default(), access }
     }
