@@ -38,6 +38,7 @@ import ratios
 import restart
 import sqs_forwarded
 import standby
+import streams
 import workloads
 from phalanx_harness import ROOT
 from programs import Setup, build, output
@@ -102,6 +103,8 @@ PARTS = [
     *side_by_side("w5", *BESIDE_RABBITMQ, is_repeated=False),
     Part("perftest/phalanx-amqp", partial(perf_test.measure, "phalanx-amqp"), is_compared=True),
     Part("perftest/rabbitmq", partial(perf_test.measure, "rabbitmq")),
+    Part("streams/phalanx-amqp", partial(streams.measure, "phalanx-amqp")),
+    Part("streams/rabbitmq", partial(streams.measure, "rabbitmq")),
     Part("busy-queues", workloads.busy_queues, is_compared=True),
     Part("baseline", paired.measure, is_repeated=False),
     Part("kafka", workloads.kafka, is_compared=True),
