@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use phalanx_amqp10_wire::{Map, Message as AmqpMessage, Value};
-use phalanx_client::headers::{dead_letter, sqs};
+use phalanx_client::headers::{amqp10, dead_letter, sqs};
 use phalanx_client::limits::LARGE_HEADERS_BYTES_MAX;
 use phalanx_client::{Message, ReturnReason};
 use phalanx_gateway::message_ids::{MessageIds, dead_letter_header};
@@ -137,8 +137,7 @@ impl DeliveryForm {
         if returns == 0 {
             return;
         }
-        let is_delayed = self.queue.has_delayed_retry()
-            || (retries > 0 && annotations.get("x-opt-delivery-time").is_some());
+        let is_delayed = self.queue.has_delayed_retry() || (retries > 0 && was_delayed_by_outcome(message));
         let delivery_count = if is_delayed { failures } else { returns };
         if delivery_count > 0 {
             annotations.insert(Value::symbol("x-delivery-count"), delivery_count);
@@ -147,4 +146,10 @@ impl DeliveryForm {
             annotations.insert(Value::symbol(retries::ACQUIRED_COUNT), returns);
         }
     }
+}
+
+/// The same annotation from the message's sender delays no retry.
+fn was_delayed_by_outcome(message: &Message) -> bool {
+    let added = message.headers.get(amqp10::ANNOTATIONS).map(Value::decode);
+    matches!(added, Some(Ok(Value::Map(added))) if added.get(jms::DELIVERY_TIME).is_some())
 }
