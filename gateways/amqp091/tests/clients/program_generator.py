@@ -263,8 +263,9 @@ class Generator:
         # A queue of another type is refused, or follows the deleted stream under its name.
         if STREAM in self.declarations and self._chance(0.5):
             return Step("queue", STREAM)
-        # Retention is exact only in Phalanx, so these limits are never reached.
-        limits = self._some(0.3, max_age="1h", max_length_bytes=10**9, stream_max_segment_size_bytes=10**6)
+        # Retention is exact only in Phalanx, so these limits are never reached. Nor is the end of a
+        # segment, where RabbitMQ skips an offset.
+        limits = self._some(0.3, max_age="1h", max_length_bytes=10**9, stream_max_segment_size_bytes=10**9)
         self.declarations[STREAM] = Step("queue", STREAM, queue_type="stream", **limits)
         return self.declarations[STREAM]
 
