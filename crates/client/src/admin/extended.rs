@@ -31,6 +31,8 @@ pub struct Extended<T: Extensible> {
     pub(super) parts: Vec<PartInfo>,
     /// See [`Self::is_ending`].
     pub(super) is_ending: bool,
+    /// See [`Self::body_bytes`].
+    pub(super) body_bytes: Option<u64>,
     /// What the object is, if this describes one.
     declaration: Declaration,
 }
@@ -38,7 +40,7 @@ pub struct Extended<T: Extensible> {
 /// Leaves out the declaration, because programs compare what they have read with values that they have built.
 impl<T: Extensible + PartialEq> PartialEq for Extended<T> {
     fn eq(&self, other: &Self) -> bool {
-        let Self { base, extra, policy_extras, parts, is_ending: _, declaration: _ } = self;
+        let Self { base, extra, policy_extras, parts, is_ending: _, body_bytes: _, declaration: _ } = self;
         *base == other.base
             && *extra == other.extra
             && *policy_extras == other.policy_extras
@@ -97,6 +99,7 @@ impl<T: Extensible> Extended<T> {
             policy_extras: Vec::new(),
             parts: Vec::new(),
             is_ending: false,
+            body_bytes: None,
             declaration: Declaration::default(),
         }
     }
@@ -109,6 +112,7 @@ impl<T: Extensible> Extended<T> {
             policy_extras: self.policy_extras,
             parts: Vec::new(),
             is_ending: false,
+            body_bytes: None,
             declaration: self.declaration,
         }
     }
@@ -157,6 +161,13 @@ impl Extended<QueueInfo> {
         self.is_ending
     }
 
+    /// The part of [`QueueInfo::bytes`] that is bodies. `None` for a subscription, and from a node of 0.3 or
+    /// earlier.
+    #[must_use]
+    pub fn body_bytes(&self) -> Option<u64> {
+        self.body_bytes
+    }
+
     /// Returns the queue's definition, including its extra settings.
     #[must_use]
     pub fn queue(&self) -> Extended<Queue> {
@@ -167,6 +178,7 @@ impl Extended<QueueInfo> {
             policy_extras,
             parts: Vec::new(),
             is_ending: false,
+            body_bytes: None,
             declaration: self.declaration.clone(),
         }
     }

@@ -320,8 +320,10 @@ impl ExtendedAdmin<'_> {
             .await?;
         let parts = std::mem::take(&mut info.parts);
         let is_ending = info.is_ending;
+        let body_bytes = info.body_bytes;
         let mut info = QueueInfo::from_wire(info);
         info.is_ending = is_ending;
+        info.body_bytes = body_bytes;
         info.parts = parts.into_iter().map(PartInfo::from_wire).collect();
         Ok(info)
     }

@@ -189,6 +189,7 @@ pub fn queue_info_to_proto(
         leased: info.leased_count,
         delayed: info.delayed_count,
         bytes: info.bytes,
+        body_bytes: info.body_bytes,
         groups: info.group_count,
         oldest_age_ms: info.oldest_enqueued_ms.map_or(0, |oldest| now_ms.saturating_sub(oldest)),
         next_sequence: info.next_sequence,

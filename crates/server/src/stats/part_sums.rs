@@ -29,6 +29,7 @@ fn add(sum: &mut QueueStats, part: &QueueStats) {
     sum.parked += part.parked;
     sum.deferred += part.deferred;
     sum.bytes += part.bytes;
+    sum.body_bytes = sum.body_bytes.zip(part.body_bytes).map(|(sum, part)| sum + part);
     sum.groups += part.groups;
     sum.sent_per_second += part.sent_per_second;
     sum.delivered_per_second += part.delivered_per_second;

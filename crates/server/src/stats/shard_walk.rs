@@ -210,6 +210,7 @@ impl CopiedQueue {
             parked: numbers.parked_count,
             deferred: harmless_deferrals(queue, context.level),
             bytes: numbers.bytes,
+            body_bytes: numbers.body_bytes,
             groups: queue.group_count,
             oldest_age_ms: age_ms(numbers.oldest_enqueued_ms),
             consumers: reading.consumers,

@@ -111,6 +111,8 @@ pub struct QueueInfo {
     pub leased_count: u64,
     /// Payload bytes of waiting and leased messages.
     pub bytes: u64,
+    /// The part of `bytes` that is bodies. `None` for a subscription.
+    pub body_bytes: Option<u64>,
     /// Ordering groups that have messages.
     pub group_count: u64,
     /// Enqueue time of the oldest message, machine time, ms.
@@ -171,6 +173,8 @@ pub struct QueueNumbers<'a> {
     pub leased_count: u64,
     /// Payload bytes of the messages in all states.
     pub bytes: u64,
+    /// The part of `bytes` that is bodies. `None` for a subscription.
+    pub body_bytes: Option<u64>,
     /// Enqueue time of the oldest message, machine time, ms.
     pub oldest_enqueued_ms: Option<TimestampMs>,
     /// Messages ever appended.

@@ -30,7 +30,7 @@ const QUEUE_METRICS: [QueueMetric; 5] = [
     ("queue_messages_ready", "queue_coarse_metrics", |queue| queue.waiting),
     ("queue_messages_unacked", "queue_coarse_metrics", |queue| queue.in_flight),
     ("queue_consumers", "queue_consumer_count", |queue| queue.consumers.into()),
-    ("queue_messages_bytes", "queue_metrics", |queue| queue.bytes),
+    ("queue_messages_bytes", "queue_metrics", |queue| queue.body_bytes.unwrap_or(queue.bytes)),
 ];
 
 /// The counters of a gateway. The names lack the suffix `_total`.

@@ -88,7 +88,12 @@ pub(super) async fn read_all(session: &Session) -> Result<Vec<QueueInfo>> {
 pub(super) async fn find(session: &Session, name: String) -> Result<Option<QueueInfo>> {
     match read_queue(session.client(), &name).await {
         Err(error) if error.is_queue_missing() => Ok(None),
-        other => Ok(Some(other?.base)),
+        other => {
+            let info = other?;
+            // RabbitMQ counts only bodies.
+            let bytes = info.body_bytes().unwrap_or(info.bytes);
+            Ok(Some(QueueInfo { bytes, ..info.base }))
+        }
     }
 }
 
@@ -186,7 +191,9 @@ fn describe(call: &Call<'_>, session: &Session, info: &QueueInfo, counted: &Figu
         session.policies().name_for(name, target, is_operator).filter(|_| !declared.policy.is_empty())
     };
     let totals = call.rates.of_queue(info, counted);
-    let ready_bytes = share_of_bytes(info, info.ready.saturating_sub(info.delayed));
+    let ready = info.ready.saturating_sub(info.delayed);
+    let ready_bytes = share_of_bytes(info, ready);
+    let bytes = share_of_bytes(info, ready + info.leased);
     let mut serving = info.consumers.iter().filter(|consumer| consumer.attached && !consumer.stands_by);
     let capacity = f64::from(serving.any(|consumer| consumer.in_hand < consumer.window_messages));
     let mut state = json!({
@@ -194,11 +201,11 @@ fn describe(call: &Call<'_>, session: &Session, info: &QueueInfo, counted: &Figu
         "state": "running",
         "node": node_name(info.leader_node),
         "consumers": QueueStatus::of(info).consumers,
-        "message_bytes": info.bytes,
-        "message_bytes_persistent": info.bytes,
-        "messages_persistent": info.ready.saturating_sub(info.delayed) + info.leased,
+        "message_bytes": bytes,
+        "message_bytes_persistent": bytes,
+        "messages_persistent": ready + info.leased,
         "message_bytes_ready": ready_bytes,
-        "message_bytes_unacknowledged": share_of_bytes(info, info.leased),
+        "message_bytes_unacknowledged": bytes - ready_bytes,
         "consumer_capacity": capacity,
         "consumer_utilisation": capacity,
         "messages_parked": info.parked,

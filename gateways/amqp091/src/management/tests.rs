@@ -258,6 +258,20 @@ async fn an_import_passes_over_names_that_a_broker_gave() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_bytes_of_a_queue_or_stream_are_those_of_its_bodies() {
+    let fixture = Fixture::start().await;
+    for kind in ["classic", "stream"] {
+        let queue = json!({"durable": true, "arguments": {"x-queue-type": kind}});
+        fixture.call(&format!("201 PUT queues/%2F/{kind} {queue}")).await;
+        for body in ["one", "three"] {
+            let message = json!({"payload": body, "routing_key": kind, "properties": {"type": "order"}});
+            fixture.call(&format!("200 POST exchanges/%2F/amq.default/publish {message}")).await;
+        }
+        assert_eq!(fixture.call(&format!("200 GET queues/%2F/{kind}")).await["message_bytes"], 8, "{kind}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn monitors_see_the_traffic_of_exchanges_and_which_queues_are_idle() {
     let fixture = Fixture::start().await;
     for line in [

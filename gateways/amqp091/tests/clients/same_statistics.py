@@ -29,7 +29,7 @@ VARYING = """
 #: The table of statistics in the manual explains each of these.
 DIFFERENT = """
     *.reductions* *.garbage_collection.* *.user_who_performed_action *.idle_since *.recv_cnt *.send_cnt
-    *.message_bytes* *.memory *.messages_ram *.messages_*_ram *.messages_paged_out *.messages_ready_normal
+    *.message_bytes_* *.memory *.messages_ram *.messages_*_ram *.messages_paged_out *.messages_ready_normal
     *.messages_ready_returned *.storage_version *.publishers *.open_files.* *.arguments.x-queue-type
     queue*.quorum.single_active_consumer_tag queue*limited.single_active_consumer_tag
     queues.*.single_active_consumer_tag exchanges.amq.rabbitmq.* vhost.cluster_state.*

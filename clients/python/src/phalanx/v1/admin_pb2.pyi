@@ -626,7 +626,7 @@ class GetQueueRequest(_message.Message):
     def __init__(self, namespace: _Optional[str] = ..., name: _Optional[str] = ...) -> None: ...
 
 class QueueInfo(_message.Message):
-    __slots__ = ("queue", "ready", "leased", "delayed", "bytes", "groups", "oldest_age_ms", "next_sequence", "producers", "sent_total", "acked_total", "delivered_total", "redelivered_total", "consumers", "leader_node", "unseen", "marks", "expired_total", "parked", "leaving", "dead_lettered_total", "priorities", "dropped_total", "last_consumer", "last_consumer_left_ms", "parts", "is_ending")
+    __slots__ = ("queue", "ready", "leased", "delayed", "bytes", "groups", "oldest_age_ms", "next_sequence", "producers", "sent_total", "acked_total", "delivered_total", "redelivered_total", "consumers", "leader_node", "unseen", "marks", "expired_total", "parked", "leaving", "dead_lettered_total", "priorities", "dropped_total", "last_consumer", "last_consumer_left_ms", "parts", "is_ending", "body_bytes")
     QUEUE_FIELD_NUMBER: _ClassVar[int]
     READY_FIELD_NUMBER: _ClassVar[int]
     LEASED_FIELD_NUMBER: _ClassVar[int]
@@ -654,6 +654,7 @@ class QueueInfo(_message.Message):
     LAST_CONSUMER_LEFT_MS_FIELD_NUMBER: _ClassVar[int]
     PARTS_FIELD_NUMBER: _ClassVar[int]
     IS_ENDING_FIELD_NUMBER: _ClassVar[int]
+    BODY_BYTES_FIELD_NUMBER: _ClassVar[int]
     queue: Queue
     ready: int
     leased: int
@@ -681,7 +682,8 @@ class QueueInfo(_message.Message):
     last_consumer_left_ms: int
     parts: _containers.RepeatedCompositeFieldContainer[PartInfo]
     is_ending: bool
-    def __init__(self, queue: _Optional[_Union[Queue, _Mapping]] = ..., ready: _Optional[int] = ..., leased: _Optional[int] = ..., delayed: _Optional[int] = ..., bytes: _Optional[int] = ..., groups: _Optional[int] = ..., oldest_age_ms: _Optional[int] = ..., next_sequence: _Optional[int] = ..., producers: _Optional[int] = ..., sent_total: _Optional[int] = ..., acked_total: _Optional[int] = ..., delivered_total: _Optional[int] = ..., redelivered_total: _Optional[int] = ..., consumers: _Optional[_Iterable[_Union[ConsumerInfo, _Mapping]]] = ..., leader_node: _Optional[int] = ..., unseen: _Optional[int] = ..., marks: _Optional[_Iterable[_Union[Mark, _Mapping]]] = ..., expired_total: _Optional[int] = ..., parked: _Optional[int] = ..., leaving: _Optional[int] = ..., dead_lettered_total: _Optional[int] = ..., priorities: _Optional[_Iterable[_Union[PriorityInfo, _Mapping]]] = ..., dropped_total: _Optional[int] = ..., last_consumer: _Optional[_Union[ConsumerInfo, _Mapping]] = ..., last_consumer_left_ms: _Optional[int] = ..., parts: _Optional[_Iterable[_Union[PartInfo, _Mapping]]] = ..., is_ending: bool = ...) -> None: ...
+    body_bytes: int
+    def __init__(self, queue: _Optional[_Union[Queue, _Mapping]] = ..., ready: _Optional[int] = ..., leased: _Optional[int] = ..., delayed: _Optional[int] = ..., bytes: _Optional[int] = ..., groups: _Optional[int] = ..., oldest_age_ms: _Optional[int] = ..., next_sequence: _Optional[int] = ..., producers: _Optional[int] = ..., sent_total: _Optional[int] = ..., acked_total: _Optional[int] = ..., delivered_total: _Optional[int] = ..., redelivered_total: _Optional[int] = ..., consumers: _Optional[_Iterable[_Union[ConsumerInfo, _Mapping]]] = ..., leader_node: _Optional[int] = ..., unseen: _Optional[int] = ..., marks: _Optional[_Iterable[_Union[Mark, _Mapping]]] = ..., expired_total: _Optional[int] = ..., parked: _Optional[int] = ..., leaving: _Optional[int] = ..., dead_lettered_total: _Optional[int] = ..., priorities: _Optional[_Iterable[_Union[PriorityInfo, _Mapping]]] = ..., dropped_total: _Optional[int] = ..., last_consumer: _Optional[_Union[ConsumerInfo, _Mapping]] = ..., last_consumer_left_ms: _Optional[int] = ..., parts: _Optional[_Iterable[_Union[PartInfo, _Mapping]]] = ..., is_ending: bool = ..., body_bytes: _Optional[int] = ...) -> None: ...
 
 class PartInfo(_message.Message):
     __slots__ = ("name", "uid", "shard", "leader_node", "ready", "leased", "sent_total", "next_sequence")

@@ -122,7 +122,7 @@ class QueueTotals(_message.Message):
     def __init__(self, queues: _Optional[int] = ..., in_trouble: _Optional[int] = ..., waiting: _Optional[int] = ..., in_flight: _Optional[int] = ..., parked: _Optional[int] = ..., dead_letters: _Optional[int] = ..., sent_per_second: _Optional[float] = ..., acked_per_second: _Optional[float] = ...) -> None: ...
 
 class QueueStats(_message.Message):
-    __slots__ = ("name", "uid", "shard", "is_subscription", "waiting", "delayed", "in_flight", "parked", "deferred", "bytes", "oldest_age_ms", "consumers", "sent_per_second", "delivered_per_second", "acked_per_second", "fullness", "schedules", "dead_letter", "is_dead_letter_target", "condition", "trend", "no_consumer_since_ms", "growing_since_ms", "lacks_consumer", "groups", "sent_total", "delivered_total", "acked_total", "read_at_ms", "parts")
+    __slots__ = ("name", "uid", "shard", "is_subscription", "waiting", "delayed", "in_flight", "parked", "deferred", "bytes", "oldest_age_ms", "consumers", "sent_per_second", "delivered_per_second", "acked_per_second", "fullness", "schedules", "dead_letter", "is_dead_letter_target", "condition", "trend", "no_consumer_since_ms", "growing_since_ms", "lacks_consumer", "groups", "sent_total", "delivered_total", "acked_total", "read_at_ms", "parts", "body_bytes")
     NAME_FIELD_NUMBER: _ClassVar[int]
     UID_FIELD_NUMBER: _ClassVar[int]
     SHARD_FIELD_NUMBER: _ClassVar[int]
@@ -153,6 +153,7 @@ class QueueStats(_message.Message):
     ACKED_TOTAL_FIELD_NUMBER: _ClassVar[int]
     READ_AT_MS_FIELD_NUMBER: _ClassVar[int]
     PARTS_FIELD_NUMBER: _ClassVar[int]
+    BODY_BYTES_FIELD_NUMBER: _ClassVar[int]
     name: str
     uid: int
     shard: int
@@ -183,7 +184,8 @@ class QueueStats(_message.Message):
     acked_total: int
     read_at_ms: int
     parts: int
-    def __init__(self, name: _Optional[str] = ..., uid: _Optional[int] = ..., shard: _Optional[int] = ..., is_subscription: bool = ..., waiting: _Optional[int] = ..., delayed: _Optional[int] = ..., in_flight: _Optional[int] = ..., parked: _Optional[int] = ..., deferred: _Optional[int] = ..., bytes: _Optional[int] = ..., oldest_age_ms: _Optional[int] = ..., consumers: _Optional[int] = ..., sent_per_second: _Optional[float] = ..., delivered_per_second: _Optional[float] = ..., acked_per_second: _Optional[float] = ..., fullness: _Optional[float] = ..., schedules: _Optional[int] = ..., dead_letter: _Optional[str] = ..., is_dead_letter_target: bool = ..., condition: _Optional[_Union[QueueCondition, str]] = ..., trend: _Optional[_Iterable[int]] = ..., no_consumer_since_ms: _Optional[int] = ..., growing_since_ms: _Optional[int] = ..., lacks_consumer: bool = ..., groups: _Optional[int] = ..., sent_total: _Optional[int] = ..., delivered_total: _Optional[int] = ..., acked_total: _Optional[int] = ..., read_at_ms: _Optional[int] = ..., parts: _Optional[int] = ...) -> None: ...
+    body_bytes: int
+    def __init__(self, name: _Optional[str] = ..., uid: _Optional[int] = ..., shard: _Optional[int] = ..., is_subscription: bool = ..., waiting: _Optional[int] = ..., delayed: _Optional[int] = ..., in_flight: _Optional[int] = ..., parked: _Optional[int] = ..., deferred: _Optional[int] = ..., bytes: _Optional[int] = ..., oldest_age_ms: _Optional[int] = ..., consumers: _Optional[int] = ..., sent_per_second: _Optional[float] = ..., delivered_per_second: _Optional[float] = ..., acked_per_second: _Optional[float] = ..., fullness: _Optional[float] = ..., schedules: _Optional[int] = ..., dead_letter: _Optional[str] = ..., is_dead_letter_target: bool = ..., condition: _Optional[_Union[QueueCondition, str]] = ..., trend: _Optional[_Iterable[int]] = ..., no_consumer_since_ms: _Optional[int] = ..., growing_since_ms: _Optional[int] = ..., lacks_consumer: bool = ..., groups: _Optional[int] = ..., sent_total: _Optional[int] = ..., delivered_total: _Optional[int] = ..., acked_total: _Optional[int] = ..., read_at_ms: _Optional[int] = ..., parts: _Optional[int] = ..., body_bytes: _Optional[int] = ...) -> None: ...
 
 class GetQueueStatsRequest(_message.Message):
     __slots__ = ("namespace", "name")

@@ -74,6 +74,8 @@ pub struct QueueStats {
     pub deferred: u64,
     /// The payload bytes of the queue's messages.
     pub bytes: u64,
+    /// The part of `bytes` that is bodies. `None` for a subscription, and from a node of 0.3 or earlier.
+    pub body_bytes: Option<u64>,
     /// The number of ordering groups that have messages.
     pub groups: u64,
     /// The age of the oldest message, or `None` if the queue is empty.
@@ -198,6 +200,7 @@ impl QueueStats {
             parked: row.parked,
             deferred: row.deferred,
             bytes: row.bytes,
+            body_bytes: row.body_bytes,
             groups: row.groups,
             oldest_age: non_zero(row.oldest_age_ms).map(Duration::from_millis),
             consumers: row.consumers,

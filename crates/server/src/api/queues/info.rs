@@ -24,7 +24,11 @@ pub(super) async fn get(
     };
     let calls = call.for_parts(&whole, |request, part, _| request.name = part.to_string());
     let reads: Vec<_> = calls.iter().map(get_one).collect();
-    let mut sum = v1::QueueInfo { queue: Some(convert::queue_to_proto(&whole)), ..v1::QueueInfo::default() };
+    let mut sum = v1::QueueInfo {
+        queue: Some(convert::queue_to_proto(&whole)),
+        body_bytes: Some(0),
+        ..v1::QueueInfo::default()
+    };
     for part in try_join_all(reads).await? {
         add(&mut sum, part.into_inner());
     }
@@ -58,6 +62,7 @@ fn add(sum: &mut v1::QueueInfo, part: v1::QueueInfo) {
     sum.parked += part.parked;
     sum.leaving += part.leaving;
     sum.bytes += part.bytes;
+    sum.body_bytes = sum.body_bytes.zip(part.body_bytes).map(|(sum, part)| sum + part);
     sum.groups += part.groups;
     sum.sent_total += part.sent_total;
     sum.acked_total += part.acked_total;

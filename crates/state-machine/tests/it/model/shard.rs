@@ -292,6 +292,7 @@ fn same_info(queue: &Queue, info: QueueInfo) -> Check {
         delayed_count: queue.messages.iter().filter(delayed).count() as u64,
         leased_count: leased,
         bytes: queue.bytes(),
+        body_bytes: info.body_bytes,
         group_count: groups.len() as u64,
         oldest_enqueued_ms: queue.messages.first().map(|message| message.enqueued_ms),
         offered: offered(queue),

@@ -52,6 +52,8 @@ impl Messages {
         )?;
         let ready_bytes: u64 = self.iter().map(|(_, slot)| slot.ready_bytes()).sum();
         ensure(ready_bytes == self.ready_bytes(), "bytes of ready messages are wrong")?;
+        let body_bytes: u64 = self.iter().map(|(_, slot)| u64::from(slot.body_bytes)).sum();
+        ensure(body_bytes == self.body_bytes(), "bytes of bodies are wrong")?;
         let mut expected = Expected::default();
         self.check_messages(&mut expected)?;
         self.check_chains(consumers, &mut expected)?;

@@ -138,6 +138,11 @@ impl Messages {
         self.table.bytes
     }
 
+    /// Total body bytes.
+    pub(in crate::queue) fn body_bytes(&self) -> u64 {
+        self.table.body_bytes
+    }
+
     /// Total body bytes of the ready messages.
     pub(in crate::queue) fn ready_bytes(&self) -> u64 {
         self.table.ready_bytes

@@ -55,6 +55,8 @@ pub(super) struct MessageTable {
     pub(super) bytes: u64,
     /// The part of `bytes` that is in memory.
     pub(super) resident_bytes: u64,
+    /// The part of `bytes` that is bodies.
+    pub(super) body_bytes: u64,
     /// Total body bytes of the ready messages.
     pub(super) ready_bytes: u64,
     /// Sum of the hashes of all live messages.
@@ -125,6 +127,7 @@ impl MessageTable {
     fn push(&mut self, sequence: Sequence, slot: Slot, fresh: bool) -> &mut PageMeta {
         self.hash_sum = self.hash_sum.wrapping_add(slot.hash());
         self.bytes += u64::from(slot.payload_bytes);
+        self.body_bytes += u64::from(slot.body_bytes);
         self.ready_bytes += slot.ready_bytes();
         let chunk = chunk_of(sequence);
         let meta = self.slots.push(sequence, slot);
@@ -209,6 +212,7 @@ impl MessageTable {
         }
         self.hash_sum = self.hash_sum.wrapping_sub(slot.hash());
         self.bytes -= u64::from(slot.payload_bytes);
+        self.body_bytes -= u64::from(slot.body_bytes);
         self.ready_bytes -= slot.ready_bytes();
         if !slot.spilled {
             self.resident_bytes -= u64::from(slot.payload_bytes);

@@ -77,6 +77,7 @@ impl MessagesLoader {
             let slot = Slot::from_row(*row).as_in_page();
             table.hash_sum = table.hash_sum.wrapping_add(slot.hash());
             table.bytes += u64::from(slot.payload_bytes);
+            table.body_bytes += u64::from(slot.body_bytes);
             table.ready_bytes += slot.ready_bytes();
         }
         // The index refers to groups by their position in its own list of keys. Translate them to interned

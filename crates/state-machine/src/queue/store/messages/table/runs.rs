@@ -74,6 +74,7 @@ impl MessageTable {
             let bytes = u64::from(slot.payload_bytes);
             self.hash_sum = self.hash_sum.wrapping_sub(slot.hash());
             self.bytes -= bytes;
+            self.body_bytes -= u64::from(slot.body_bytes);
             if !slot.spilled {
                 self.resident_bytes -= bytes;
                 self.unwritten_bytes -= if meta.written & bit == 0 { bytes } else { 0 };
