@@ -76,6 +76,8 @@ def describe_transfer(message, is_quorum):
         annotations["x-opt-deaths"] = list(map(_describe_death, deaths))
         # Only streams give dead letters to links. RabbitMQ's show them as new, with their first time to live.
         fields = ["priority", "durable"]
+        # They also keep the copy keys that a dead-letter routing key has replaced.
+        annotations.pop("x-cc", None)
     # RabbitMQ's classic queues count no deliveries.
     if is_quorum:
         fields.append("delivery_count")
