@@ -247,24 +247,39 @@ impl Forwarder<'_> {
         if let Some(error) = refusal {
             return Ok(Routing::Refused(copies, error));
         }
-        if copies.is_empty() && self.is_at_least_once(&death.queue, missing).await? {
+        if !copies.is_empty() {
+            return Ok(Routing::To(copies));
+        }
+        let is_cycle = route.queues.iter().any(|name| death.is_cycle(name));
+        self.without_target(&death.queue, (&rule.exchange, &routing_key), is_cycle, missing).await
+    }
+
+    /// Decides about a dead letter of the queue `source` that this exchange and key lead nowhere.
+    async fn without_target(
+        &self,
+        source: &str,
+        (exchange, routing_key): (&str, &str),
+        is_cycle: bool,
+        missing: &mut HashSet<Arc<str>>,
+    ) -> Result<Routing> {
+        static LOG_LIMIT: LogLimit = LogLimit::new();
+        if self.is_at_least_once(source, missing).await? {
             return Ok(Routing::Later("the dead-letter exchange leads to no queue"));
         }
-        let is_cycle = copies.is_empty() && route.queues.iter().any(|name| death.is_cycle(name));
-        if copies.is_empty() && !is_cycle {
-            static LOG_LIMIT: LogLimit = LogLimit::new();
-            if let Some(silent) = LOG_LIMIT.admit() {
-                tracing::warn!(
-                    vhost = self.host.name,
-                    queue = death.queue,
-                    exchange = rule.exchange,
-                    routing_key,
-                    silent,
-                    "a dead letter is dropped, because its exchange routes it to no queue"
-                );
-            }
+        if is_cycle {
+            return Ok(Routing::Cycle);
         }
-        Ok(if is_cycle { Routing::Cycle } else { Routing::To(copies) })
+        if let Some(silent) = LOG_LIMIT.admit() {
+            tracing::warn!(
+                vhost = self.host.name,
+                queue = source,
+                exchange,
+                routing_key,
+                silent,
+                "a dead letter is dropped, because its exchange routes it to no queue"
+            );
+        }
+        Ok(Routing::To(Vec::new()))
     }
 
     /// Dead letters without a target are kept while the queue of this name asks for that.
