@@ -39,7 +39,7 @@ impl Messages {
 
     /// Packs the chunks that were unpacked only to update a link of a group's chain.
     pub(super) fn pack_relinked(&mut self) {
-        for number in std::mem::take(&mut self.table.relinked_chunks) {
+        for &number in std::mem::take(&mut self.table.relinked_chunks).iter() {
             self.pack_chunk(number);
         }
     }

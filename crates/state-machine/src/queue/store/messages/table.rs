@@ -19,7 +19,7 @@ use super::rank::Rank;
 use super::slot::Slot;
 use super::sparse_pages::SearchMark;
 use crate::ids::{Sequence, TimestampMs};
-use crate::queue::collections::lazy::Lazy;
+use crate::queue::collections::lazy::{Lazy, shared_default};
 use crate::queue::collections::run::Run;
 use crate::queue::collections::seq_map::{
     CHUNK, PackedChunk, PackedMap, bit_of, bits, bits_through, chunk_of, first_in_chunk,
@@ -69,7 +69,7 @@ pub(super) struct MessageTable {
     /// Chunks whose pages are in a checkpoint that is not known to be durable yet.
     pub(super) unconfirmed_chunks: Vec<u64>,
     /// Chunks that were unpacked only to update a link. Links are not stored, so these chunks are not dirty.
-    pub(super) relinked_chunks: Vec<u64>,
+    pub(super) relinked_chunks: Lazy<Vec<u64>>,
     /// Payload bytes that no page row holds yet.
     pub(super) unwritten_bytes: u64,
     /// The chunk at which the search for a fresh message starts. No earlier chunk has one.
@@ -84,6 +84,8 @@ pub(super) struct MessageTable {
     pub(super) delivery_history: Lazy<DeliveryHistory>,
     pub(super) notes: Lazy<Notes>,
 }
+
+shared_default!(Vec<u64>);
 
 impl MessageTable {
     pub(super) fn len(&self) -> u64 {
